@@ -22,6 +22,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
         suspect: The cause that these observations suggest, if they suggest one.
         diagnose: The commands that show the evidence.
         fix: The repair for the suspected cause.
+        is_conclusive: Whether a quoted line is a known cause or the reason for an exit.
         findings: The ids of the health findings that it explains.
     """
 
@@ -31,6 +32,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     suspect: str = ""
     diagnose: tuple[str, ...] = ()
     fix: tuple[str, ...] = ()
+    is_conclusive: bool = False
     findings: tuple[str, ...] = ()
 
 

@@ -128,17 +128,32 @@ def describe_login_server(seed: Cluster, client: RemoteClient) -> Cluster:
 
     Without a Node object its paths are not known, so they are read from its settings.
     """
-    server = seed.first_control_plane
-    # The name becomes part of commands and advice, so it must not have a user or a port.
-    host = server.name.rpartition("@")[2]
-    name = host if detection.NAME_PATTERN.fullmatch(host) else seed.name
-    server = replace(server, name=name)
+    server = _name_login_node(seed)
+    name = server.name
     cluster = _use_nodes(replace(seed, entry_node=name, is_partial=True), [server], client)
     command = f"sudo -n test -d {DATA_DIR}/server/db/etcd/member"
     request = HostCommand(name, command, seed.limits.command)
     result = PathLookupClient(cluster, client).send([request])[request]
     has_etcd = isinstance(result, CommandResult) and result.rc == 0
     return replace(cluster, nodes=(replace(cluster.node(name), has_etcd=has_etcd),))
+
+
+def describe_login_agent(seed: Cluster, reason: str, client: RemoteClient) -> Cluster:
+    """Return a partial cluster in which only the agent that `--ssh` names can be checked.
+
+    Every cluster has a server, so one that is never contacted stands for the unknown ones.
+    """
+    agent = replace(_name_login_node(seed), role=Role.WORKER)
+    server = replace(seed.first_control_plane, name="unknown-server", unreachable_reason=reason)
+    cluster = replace(seed, entry_node=agent.name, is_partial=True, discovery_errors=(reason,))
+    return _use_nodes(cluster, [server, agent], client)
+
+
+def _name_login_node(seed: Cluster) -> Node:
+    """Return the seed's node with a name without user and port, as commands and advice need it."""
+    node = seed.first_control_plane
+    host = node.name.rpartition("@")[2]
+    return replace(node, name=host if detection.NAME_PATTERN.fullmatch(host) else seed.name)
 
 
 def _query_nodes(

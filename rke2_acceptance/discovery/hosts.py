@@ -123,6 +123,10 @@ class ApiUnavailableError(InconclusiveError):
         self.machine_id = machine_id
 
 
+class AgentLoginError(InconclusiveError):
+    """The login and sudo worked, but the host is an agent, which cannot list the nodes."""
+
+
 @dataclass(frozen=True, slots=True)
 class LoginServer:
     """What the named server knows.
@@ -146,6 +150,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
 
     Raises:
         InconclusiveError: The host is unreachable, is no RKE2 server, or refuses sudo.
+        AgentLoginError: It is an agent.
         ApiUnavailableError: Its API did not answer.
     """
     server = seed.first_control_plane
@@ -156,7 +161,9 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
     if not (facts.has_installed("rke2-server") or facts.has_installed("rke2-agent")):
         observed = f"{server.name} has no RKE2: systemd knows neither rke2-server nor rke2-agent"
         raise InconclusiveError(Finding(observed, hint=Fix("name one of the cluster's servers")))
-    is_agent = facts.uses("rke2-agent") and not facts.uses("rke2-server")
+    is_agent = not facts.uses("rke2-server") and (
+        facts.uses("rke2-agent") or not facts.has_installed("rke2-server")
+    )
     try:
         require_executed(results[settings_request])
     except InconclusiveError as error:
@@ -169,7 +176,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
         raise InconclusiveError(Finding(str(error), hint=hint)) from None
     settings = _read_settings(seed, client)
     if is_agent:
-        raise _build_wrong_role_error(server.name, "an agent", settings)
+        raise AgentLoginError(str(_build_wrong_role_error(server.name, "an agent", settings)))
     try:
         paths = read_paths(settings)
     except ParseError as error:

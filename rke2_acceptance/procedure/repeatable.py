@@ -81,6 +81,7 @@ class RepeatableStep:
     phase: Step
     title: str
     rolling: bool = False
+    examines_nodes: bool = False  # Each of its gates gets this attribute of `Gate`.
     _gates: dict[str, DeclaredGate] = field(default_factory=dict, repr=False)
 
     @property
@@ -132,6 +133,7 @@ class RepeatableStep:
                 depends_on=tuple(depends_on),
                 verdict_reusable=False,
                 requires=frozenset(requires),
+                examines_nodes=self.examines_nodes,
             )
             declared = DeclaredGate(
                 gate,

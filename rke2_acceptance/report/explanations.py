@@ -26,16 +26,20 @@ def explain_health_rows(
     """Return a health card's rows with the explanations of its findings, the main one first."""
     main = findings[0]
     ids = {finding.id for finding in findings}
+    own_ids = {finding.id for finding in findings if finding.cause == main.cause}
     # If the node's failure is only an effect, such as of a full disk, the cause is known already.
     explanations = [
         explanation
         for explanation in get_explanations(records)
-        if main.id in explanation.findings
-        or (explanation.logged and not ids.isdisjoint(explanation.findings))
+        if not own_ids.isdisjoint(explanation.findings)
+        or (explanation.suspect and not ids.isdisjoint(explanation.findings))
     ]
-    if any(row.fix and main.id in row.findings for row in explanations):
-        # The catalogue's general repair only says to look for the cause.
+    # The general advice only says where to look for the cause, which has now been done.
+    of_main = [explanation for explanation in explanations if main.id in explanation.findings]
+    if any(explanation.fix for explanation in of_main):
         rows = rows | {"fix": list(main.fix)}
+    if of_main and all(explanation.is_conclusive for explanation in of_main):
+        rows = rows | {"diagnose": []}
     return add_explanations(rows, explanations, main.where)
 
 

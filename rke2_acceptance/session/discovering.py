@@ -10,8 +10,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.discovery import storage
-from rke2_acceptance.discovery.discover import build_seed, describe_login_server, discover_cluster
-from rke2_acceptance.discovery.hosts import ApiUnavailableError
+from rke2_acceptance.discovery.discover import (
+    build_seed,
+    describe_login_agent,
+    describe_login_server,
+    discover_cluster,
+)
+from rke2_acceptance.discovery.hosts import AgentLoginError, ApiUnavailableError
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding
@@ -88,11 +93,14 @@ def _build_undiscovered_cluster(
     name = f"{seed.name}-undiscovered"
     reason = Finding(str(error))
     reason = Finding(reason, cause=reason.cause or "discovery failed")
+    checks_health = settings.selects_health(config) and settings.runs_checks(config)
+    if isinstance(error, AgentLoginError) and checks_health:
+        return replace(describe_login_agent(seed, reason, config.stash[CLIENT]), name=name)
     if isinstance(error, ApiUnavailableError):
         if earlier and earlier.node(earlier.admin_host).machine_id == error.machine_id:
             scope = "the nodes of the last discovery were checked instead"
             return _mark_api_down(earlier, reason, scope)
-        if settings.selects_health(config) and settings.runs_checks(config):
+        if checks_health:
             partial = describe_login_server(seed, config.stash[CLIENT])
             scope = "only this server was checked, because the other nodes are not known"
             return _mark_api_down(replace(partial, name=name), reason, scope)
@@ -138,7 +146,7 @@ def pytest_runtestloop(session: pytest.Session) -> None:
         client.bastion.show_progress = run.live.show_progress
         if run.cluster.is_partial:
             run.add_note(
-                f"Only {run.cluster.admin_host} was checked, because its API did not list the "
+                f"Only {run.cluster.admin_host} was checked, because it did not list the "
                 "other nodes. A check that found no problem there is UNKNOWN."
             )
         for line in client.bastion.describe_unknown_host_keys():

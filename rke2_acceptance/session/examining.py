@@ -32,7 +32,7 @@ _NODE_FAILURE_CODES: Final = frozenset(
     {
         *("H8.no-leader", "H10.quorum", "H10.stopped", "H10.unresponsive"),
         *("H13.runtime", "H13.stopped", "H16.heartbeat", "H16.missing", "H16.not-ready"),
-        *("H35.down", "H35.not-ready"),
+        *("H34.unreachable", "H35.down", "H35.not-ready"),
     }
 )
 _WAIT_INTERVAL_SECONDS: Final = 30.0
@@ -94,6 +94,10 @@ class Examiner:
         for finding in findings:
             for name in self._list_failed_nodes(finding):
                 ids_by_node.setdefault(name, []).append(finding.id)
+        if cluster.is_partial and any(finding.check == "H13" for finding in findings):
+            # Nothing tells whether a lone agent is Ready, so it is examined even if its unit runs.
+            for agent in cluster.workers:
+                ids_by_node.setdefault(agent.name, ["H13.unknown cluster"])
         if not ids_by_node:
             return []
         from rke2_acceptance.health.examination.examine import MAX_NODES, examine_nodes
@@ -123,9 +127,6 @@ class Examiner:
             return finding.suspects or [cluster.admin_host]
         if finding.level is Level.FAIL and finding.code in _NODE_FAILURE_CODES:
             return finding.suspects or [finding.where]
-        # Nothing tells whether a lone agent is Ready, so it is examined even if its unit runs.
-        if cluster.is_partial and finding.id == "H13.unknown cluster":
-            return [node.name for node in cluster.workers]
         return []
 
     def _examine_for_gate(

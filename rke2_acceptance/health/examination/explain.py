@@ -71,8 +71,6 @@ def explain_node(node: Node, evidence: Evidence) -> Explanation:
     for line in lines:
         distances[line.log] = max(line.lines_from_end, distances.get(line.log, 0))
     commands = [format_log_command(node, log, distance) for log, distance in distances.items()]
-    if not lines and state.unit.active != "inactive":
-        commands.append(format_log_command(node, Log.KUBELET))
 
     def adapt(command: str) -> str:
         located = replace_paths(command, state.paths)
@@ -85,6 +83,7 @@ def explain_node(node: Node, evidence: Evidence) -> Explanation:
         suspect=suspicion.cause,
         diagnose=tuple(adapt(command) for command in (*commands, suspicion.diagnose) if command),
         fix=suspicion.fix,
+        is_conclusive=any(line.strength < Strength.SYMPTOM for line in lines),
     )
 
 

@@ -27,7 +27,9 @@ class RollPhase(Step):
 
 before: Final = RepeatableStep(RollPhase.BEFORE, "may the roll start?")
 next_node: Final = RepeatableStep(RollPhase.NEXT, "may this node go now?", rolling=True)
-node: Final = RepeatableStep(RollPhase.NODE, "has this node recovered?", rolling=True)
+node: Final = RepeatableStep(
+    RollPhase.NODE, "has this node recovered?", rolling=True, examines_nodes=True
+)
 after: Final = RepeatableStep(RollPhase.AFTER, "is everything back?")
 ROLL: Final = RepeatableProcedure([before, next_node, node, after])
 

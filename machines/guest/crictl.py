@@ -19,10 +19,18 @@ _CONTAINERD_SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
 
 
 def run_crictl(arguments: Sequence[str]) -> int:
-    """Run one command and return its exit status. Without any container, containerd is down."""
+    """Run one command and return its exit status."""
     endpoint, argv = list(arguments[:2]), list(arguments[2:])
     if endpoint != ["--runtime-endpoint", _CONTAINERD_SOCKET]:
         return _print_usage_error()
+    if argv[-1:] == ["version"] and argv[0] == "--timeout" and _is_rke2_running():
+        sys.stdout.write("Version:  0.1.0\nRuntimeName:  containerd\n")
+        return 0
+    return _run_container_command(argv)
+
+
+def _run_container_command(argv: Sequence[str]) -> int:
+    """Run a command that is about containers. Without any container, containerd is down."""
     states = containers.get_container_states()
     if "active" not in states.values():
         path = _CONTAINERD_SOCKET.removeprefix("unix://")
@@ -50,10 +58,17 @@ def run_crictl(arguments: Sequence[str]) -> int:
     return _print_usage_error()
 
 
+def _is_rke2_running() -> bool:
+    """Return whether one of RKE2's units is active, in which case its containerd would be."""
+    command = ["systemctl", "is-active", "--quiet", "rke2-server", "rke2-agent"]
+    return subprocess.run(command, check=False).returncode == 0
+
+
 def _print_usage_error() -> int:
     """Print which commands the fake `crictl` supports, and return exit status 1."""
     sys.stderr.write(
         f"crictl: this stand-in needs `--runtime-endpoint {_CONTAINERD_SOCKET}` and knows only "
+        "`--timeout TIME version`, "
         "`pods -o json`, `ps -q --name PATTERN --label KEY=VALUE` and `exec ID etcdctl`\n"
     )
     return 1

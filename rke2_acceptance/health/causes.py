@@ -15,6 +15,8 @@ ETCD_NOSPACE_CAUSE: Final = ALARM_CAUSES["NOSPACE"]
 """etcd refuses all writes, so Leases, heartbeats and every status go stale."""
 ETCD_QUORUM_CAUSE: Final = "etcd quorum"
 """etcd has no quorum or no leader, so the Kubernetes API fails too."""
+ETCD_SLOW_DISK_CAUSE: Final = "etcd disk"
+"""etcd waits for its disk, so requests time out, and leaders lose their Leases and exit."""
 
 
 def workload_cause(workload: object) -> str:
@@ -45,6 +47,19 @@ def memory_cause(node: str) -> str:
 def list_etcd_outage_causes(node: str) -> tuple[str, ...]:
     """Return the causes that would explain why the etcd member on that node is unhealthy."""
     return ETCD_QUORUM_CAUSE, node_cause(node), full_disk_cause(node), read_only_disk_cause(node)
+
+
+def list_dead_member_ids(*nodes: str) -> tuple[str, ...]:
+    """Return the ids of the findings that etcd hangs or is not running on one of these nodes.
+
+    Unlike a node's cause, an id in `symptom_of` only groups cards. No roll excuses by it.
+    """
+    return tuple(f"{code} {node}" for node in nodes for code in ("H10.unresponsive", "H10.stopped"))
+
+
+def list_dead_node_ids(*nodes: str) -> tuple[str, ...]:
+    """Return the ids of the findings that one of these nodes is NotReady."""
+    return tuple(f"H16.not-ready {node}" for node in nodes)
 
 
 def keepalived_cause(node: str) -> str:

@@ -294,7 +294,8 @@ class HealthContext(Context):
             findings += self._removals
         findings = [policy.unify_unreachable(finding, self.cluster) for finding in findings]
         findings = [policy.share_cause_between_nodes(finding) for finding in findings]
-        findings = [policy.remove_needless_sudo(finding, self.cluster) for finding in findings]
+        findings = [policy.attribute_to_outage(finding, self.cluster) for finding in findings]
+        findings = [policy.adapt_commands(finding, self.cluster) for finding in findings]
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = [excuse_skipped(finding, self.skipped, self.roll) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]

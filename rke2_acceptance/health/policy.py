@@ -5,6 +5,8 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.health.causes import API_CAUSE, ETCD_QUORUM_CAUSE, list_dead_member_ids
+from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.finding_catalog import find_entry
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.queries.context import node_cause
@@ -112,11 +114,39 @@ def share_cause_between_nodes(finding: Finding) -> Finding:
     return finding
 
 
-def remove_needless_sudo(finding: Finding, cluster: Cluster) -> Finding:
-    """Remove sudo from the commands for nodes whose login is root, as they may not have it."""
+def attribute_to_outage(finding: Finding, cluster: Cluster) -> Finding:
+    """Make an UNKNOWN finding a symptom of the outages that would keep its query from working."""
+    if finding.level is not Level.UNKNOWN:
+        return finding
+    name = finding.where
+    if any(node.name == name for node in cluster.control_planes):
+        outages = [ETCD_QUORUM_CAUSE, *list_dead_member_ids(name), f"H35.not-ready {name}"]
+    elif any(node.name == name for node in cluster.nodes):
+        outages = [f"H34.unreachable {name}"]
+    else:
+        outages = [ETCD_QUORUM_CAUSE]
+    if API_CAUSE in finding.symptom_of:
+        # The endpoint may lead to any of the API servers.
+        outages += [f"H35.not-ready {node.name}" for node in cluster.api_servers]
+    return finding.copy_with(symptom_of=(*finding.symptom_of, *outages))
+
+
+def adapt_commands(finding: Finding, cluster: Cluster) -> Finding:
+    """Return the finding with commands that the SSH user can run as they are printed.
+
+    A node whose login is root may not have sudo. Someone who gave only `--ssh` may have no
+    kubeconfig, and RKE2 puts neither its kubectl on the PATH nor its kubeconfig in reach.
+    """
     as_root = tuple(f"on {node.name}: " for node in cluster.nodes if not node.login.sudo)
+    prefix = ""
+    for server in cluster.api_servers:
+        if cluster.discovered and server.name == cluster.admin_host:
+            paths = server.paths or Rke2Paths()
+            variable = f"KUBECONFIG={paths.kubeconfig}"
+            prefix = f"on {server.name}: sudo env {variable} {paths.data_dir}/bin/"
 
     def adapt(steps: Sequence[str]) -> tuple[str, ...]:
+        steps = [prefix + step if step.startswith("kubectl ") else step for step in steps]
         return tuple(remove_sudo(step) if step.startswith(as_root) else step for step in steps)
 
     return finding.copy_with(diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))

@@ -19,11 +19,14 @@ from rke2_acceptance.health.checks import (
     encryption,
     etcd,
     inventory,
+    kernel_log,
     nodes,
     outage,
     pods,
+    quorum,
     rancher,
     resources,
+    runtime,
     snapshots,
     system,
     versions,
@@ -71,7 +74,11 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H10": [etcd.check_members],
     "H11": [_PerNode(resources.check_disks), _PerNode(resources.check_memory)],
     "H12": [_PerNode(system.check_clock)],
-    "H13": [_PerNode(system.check_services), _PerNode(configuration.check_configuration)],
+    "H13": [
+        _PerNode(system.check_services),
+        _PerNode(runtime.check_container_runtime),
+        _PerNode(configuration.check_configuration),
+    ],
     "H14": [pods.check_container_oom_kills, pods.check_kernel_oom_kills],
     "H15": [versions.check_versions],
     "H16": [nodes.check_nodes, nodes.check_heartbeats],
@@ -105,7 +112,7 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H36": [capacity.check_namespaces],
     "H37": [inventory.check_inventory],
     "H40": [_PerNode(resources.check_kernel_tables)],
-    "H41": [_PerNode(resources.check_devices)],
+    "H41": [_PerNode(resources.check_devices), _PerNode(kernel_log.check_storage_errors)],
     "H42": [_PerNode(resources.check_load)],
 }
 HOST_CHECKS: Final = tuple(
@@ -116,7 +123,7 @@ HOST_CHECKS: Final = tuple(
 """The checks that ask each node only about itself, and need no Kubernetes API."""
 _SINGLE_SERVER_PARTS: Final[dict[str, list[Check]]] = {
     **{check_id: _PARTS[check_id] for check_id in (*HOST_CHECKS, "H7", "H9")},
-    "H10": [_PerNode(outage.check_local_etcd)],
+    "H10": [_PerNode(quorum.check_local_etcd)],
     "H14": [pods.check_kernel_oom_kills],
     "H35": [outage.explain_api_outage],
 }

@@ -12,10 +12,14 @@ from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
 from rke2_acceptance.components.etcd.status import EtcdStatus, MemberState
 from rke2_acceptance.components.nodes.listeners import ETCD_METRICS_PORT, Listeners
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.commands import TLS
+from rke2_acceptance.queries.host.tcp import TcpResult
+from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.metrics import Metrics, parse_metrics
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.results import (
     Unknown,
+    parse_stdout,
     require_executed,
     require_known,
     require_success,
@@ -27,17 +31,24 @@ if TYPE_CHECKING:
 
 _CURL: Final = "curl -sS --noproxy '*' --max-time 5"
 _CURL_REFUSED: Final = 7
+_CURL_TIMED_OUT: Final = 28
 _SERIES: Final = (
     "etcd_disk_(wal_fsync|backend_commit)_duration_seconds_bucket",
     "etcd_network_peer_round_trip_time_seconds_bucket",
     "etcd_server_(leader_ch|slow_ap|proposals_fail|has_leader|is_leader|quota)",
-    "etcd_mvcc_db_total_size",
+    "etcd_mvcc_(db_total_size|put_total|range_total)",
+    "etcd_(server_id|network_active_peers)",
     "process_start_time",
     "grpc_server_handled_total.*unary.* [1-9]",
     'grpc_server_handling_seconds_bucket.*"(Range|Txn|Put|DeleteRange|LeaseGrant)"',
 )
 
 _DEFAULT_QUOTA_BYTES: Final = 2 << 30
+
+
+class _Peer(JsonModel, frozen=True):
+    id: int
+    name: str = ""
 
 
 class EtcdMetrics(Observer):
@@ -56,6 +67,19 @@ class EtcdMetrics(Observer):
         if output.rc == _CURL_REFUSED:
             return None
         return tuple(re.findall(r"ALARM \w+", require_success(output).text))
+
+    @query
+    def probe(self, node: Node) -> Query[TcpResult]:
+        """Return whether the member answers on its own host, refuses, or lets requests time out."""
+        output = require_executed((yield from self._fetch(node, "/health")))
+        if output.rc == _CURL_REFUSED:
+            return TcpResult.REFUSED
+        if output.rc == _CURL_TIMED_OUT:
+            # `/health` also waits for the other members, whereas the metrics need only this one.
+            metrics = yield or_unknown(self.metrics.subquery(node))
+            return TcpResult.TIMED_OUT if isinstance(metrics, Unknown) else TcpResult.OPEN
+        require_success(output)
+        return TcpResult.OPEN
 
     def _fetch(self, node: Node, path: str, pipeline: str = "") -> Query[Result]:
         """Request a path from the metrics port, and pass the response through the pipeline."""
@@ -101,6 +125,25 @@ class EtcdMembers(Observer):
             with suppress(InconclusiveError, LookupError, ValueError):
                 members.append((yield from self.on_node.subquery(node)))
         return members
+
+    @query
+    def disconnected_peers(self, node: Node) -> Query[list[str]]:
+        """Return the servers to whose members this one is not connected. This needs no quorum."""
+        identity = f"{TLS}/etcd/peer-server-client"
+        command = (
+            f"sudo -n {_CURL} --cacert {TLS}/etcd/peer-ca.crt --cert {identity}.crt"
+            f" --key {identity}.key https://127.0.0.1:2380/members"
+        )
+        result, metrics = yield (
+            self.command_on(node.name, command),
+            self.observer_for(EtcdMetrics).metrics.subquery(node),
+        )
+        return sorted(
+            re.sub(r"-[0-9a-f]{8}$", "", peer.name) or f"ID {peer.id:x}"
+            for peer in parse_stdout(require_success(result), as_json(list[_Peer]))
+            if not metrics.total("etcd_server_id", f'"{peer.id:x}"')
+            if not metrics.count("etcd_network_active_peers", f'Remote="{peer.id:x}"')
+        )
 
     @query
     def seen_by_peers(self, changing: Node | None) -> Query[list[MemberState]]:

@@ -191,7 +191,7 @@ def check_api_ready(readyz: Readyz, cluster: Cluster | None = None) -> Findings:
     origin = "the bastion" if cluster is None or cluster.bastion else cluster.admin_host
     keepalived = " -u keepalived" if cluster is None or cluster.has(Part.KEEPALIVED) else ""
     details = [f"/readyz through {origin}: {readyz}", "expected 200 and `ok`"]
-    hint = f"on each control plane: journalctl -u rke2-server{keepalived} -n 50"
+    hint = f"on each control plane: sudo journalctl -u rke2-server{keepalived} -n 50"
     return (
         ()
         if readyz.ready

@@ -6,8 +6,13 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.api import build_local_readyz_command, read_local_readyz
+from rke2_acceptance.components.nodes.api import (
+    Readyz,
+    build_local_readyz_command,
+    read_local_readyz,
+)
 from rke2_acceptance.components.nodes.kubelets import query_kubelets
+from rke2_acceptance.components.nodes.listeners import LOOPBACK
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import needs_api
 from rke2_acceptance.health.causes import API_CAUSE
@@ -20,7 +25,13 @@ from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.metrics import START_TIME_METRIC, Metrics, SlowCount, parse_metrics
-from rke2_acceptance.queries.requests import ConnectionRejected, HttpResponse, KubeGet, NoResponse
+from rke2_acceptance.queries.requests import (
+    CommandResult,
+    ConnectionRejected,
+    HttpResponse,
+    KubeGet,
+    NoResponse,
+)
 from rke2_acceptance.queries.results import ParseError, require_success
 
 if TYPE_CHECKING:
@@ -33,11 +44,14 @@ if TYPE_CHECKING:
 
 # An API server answers every probe with 500 while it starts. H35 checks its readiness separately.
 _SERVER_ERROR: Final = r'^(?!.*\bsubresource="/(?:readyz|livez|healthz)).*\bcode="5\d\d"'
+WEBHOOK_CALLS_METRIC: Final = "apiserver_admission_webhook_request_total"
+WEBHOOK_REJECTIONS_METRIC: Final = "apiserver_admission_webhook_rejection_count"
+_CURL_TIMED_OUT: Final = 28
 # An API server has megabytes of metrics, so they are filtered on its node.
 _API_SERIES: Final = (
     "apiserver_request_total|apiserver_request_terminations_total"
     "|aggregator_unavailable_apiservice_total|rest_client_requests_total"
-    f"|{START_TIME_METRIC}"
+    f"|{START_TIME_METRIC}|{WEBHOOK_CALLS_METRIC}|{WEBHOOK_REJECTIONS_METRIC}"
 )
 _COUNTERS: Final = (
     (
@@ -64,11 +78,11 @@ def _request_readiness(cluster: Cluster, node: Node) -> Request:
     return build_local_readyz_command(cluster, node.name)
 
 
-def _request_metrics(cluster: Cluster, node: Node) -> Request:
-    """Build the command that reads selected metrics from a node's own API server."""
-    request = build_local_readyz_command(cluster, node.name)
-    command = f"{request.command.removesuffix('/readyz')}/metrics | grep -E '^({_API_SERIES})'"
-    return replace(request, command=command)
+def query_api_server_metrics(ctx: HealthContext, node: Node) -> Metrics:
+    """Return selected metrics of a node's own API server."""
+    request = build_local_readyz_command(ctx.cluster, node.name, "/metrics")
+    request = replace(request, command=f"{request.command} | grep -E '^({_API_SERIES})'")
+    return parse_metrics(require_success(ctx.client.send([request])[request]).text)
 
 
 @needs_api
@@ -101,7 +115,7 @@ def _check_kubelet(
             where=name,
             details=(reason,),
             diagnose=(objects.format_kubectl_hint(result), _format_journal_command(name)),
-            symptom_of=(node_cause(name), API_CAUSE),
+            symptom_of=(node_cause(name), API_CAUSE, *causes.list_dead_member_ids(name)),
         )
         return
     metrics = objects.parse_response(result, parse_metrics)
@@ -173,6 +187,8 @@ def _check_endpoint(ctx: HealthContext) -> Iterator[Finding]:
     if isinstance(result, ConnectionRejected) or (
         isinstance(result, HttpResponse) and result.status >= 500
     ):
+        blames_etcd = isinstance(result, HttpResponse) and b"[-]etcd" in result.body
+        servers = [node.name for node in ctx.cluster.api_servers] if blames_etcd else []
         yield Finding(
             f"the Kubernetes API is not ready at {place}",
             code="H35.down",
@@ -183,7 +199,7 @@ def _check_endpoint(ctx: HealthContext) -> Iterator[Finding]:
             else (result.reason,),
             diagnose=("kubectl get --raw '/readyz?verbose'",),
             cause=API_CAUSE,
-            symptom_of=_ETCD_CAUSES,
+            symptom_of=(*_ETCD_CAUSES, *causes.list_dead_member_ids(*servers)),
         )
     elif objects.parse_response(result, str) != "ok":
         raise ParseError("/readyz did not return `ok`")
@@ -198,7 +214,11 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if the node's API server is not ready, or else check its error rates."""
     name, limits = node.name, ctx.limits
     request = _request_readiness(ctx.cluster, node)
-    readyz = read_local_readyz(ctx.client.send([request])[request])
+    result = ctx.client.send([request])[request]
+    if isinstance(result, CommandResult) and result.rc == _CURL_TIMED_OUT:
+        readyz = Readyz(LOOPBACK, None, refusal="/readyz timed out")
+    else:
+        readyz = read_local_readyz(result)
     ctx.record(Measurement("api_server_ready", int(readyz.ready), subject=name, minimum=1))
     if not readyz.ready:
         yield Finding(
@@ -211,8 +231,7 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             waivable_as=(("H17", f"kube-system/kube-apiserver-{name}"),),
         )
         return
-    request = _request_metrics(ctx.cluster, node)
-    metrics = parse_metrics(require_success(ctx.client.send([request])[request]).text)
+    metrics = query_api_server_metrics(ctx, node)
     total = metrics.count("apiserver_request_total")
     errors = metrics.count("apiserver_request_total", _SERVER_ERROR)
     terminated = metrics.count("apiserver_request_terminations_total")

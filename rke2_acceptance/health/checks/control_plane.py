@@ -12,7 +12,15 @@ from rke2_acceptance.health.api_findings import (
     is_recent,
     needs_api,
 )
-from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE, workload_cause
+from rke2_acceptance.health.causes import (
+    ETCD_NOSPACE_CAUSE,
+    ETCD_QUORUM_CAUSE,
+    ETCD_SLOW_DISK_CAUSE,
+    list_dead_member_ids,
+    list_dead_node_ids,
+    workload_cause,
+)
+from rke2_acceptance.health.checks.webhook_calls import check_calls
 from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -51,7 +59,7 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
         if lease is None and (reason := _explain_no_election(ctx, name)):
             ctx.leave_out(f"the Lease of {name}", reason)
             continue
-        explanations = [ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE]
+        explanations = [ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE, ETCD_SLOW_DISK_CAUSE]
         if lease and lease.holder_identity and lease.renew_time:
             holder = servers.get(_shorten_host_name(lease.holder_identity.partition("_")[0]), "")
             age = max(0.0, measure_age(ctx, lease.renew_time, read_at, holder))
@@ -60,7 +68,7 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
             if age <= limit:
                 continue
             message = f"its Lease has not been renewed for {format_age(age)}"
-            explanations.append(node_cause(holder))
+            explanations += [node_cause(holder), *list_dead_member_ids(holder)]
         yield Finding(
             f"{name} has no leader: {message}",
             code="H18.no-leader",
@@ -103,12 +111,12 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
         for webhook in configuration.webhooks
     ]
     ctx.record(Measurement("webhooks", len(webhooks)))
+    served = []
     for kind, name, webhook in webhooks:
         service = webhook.client_config.service
-        is_served = not service or any(
-            endpoint.ready for endpoint in endpoints.get(str(service), ())
-        )
-        if service and not is_served and webhook.failure_policy != "Ignore":
+        backends = endpoints.get(str(service), [])
+        is_required = webhook.failure_policy != "Ignore"
+        if is_required and service and not any(backend.ready for backend in backends):
             yield Finding(
                 f"webhook {webhook.name} has no ready endpoint",
                 code="H21.no-endpoint",
@@ -116,9 +124,14 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
                 details=("The API server rejects every request that the webhook matches.",),
                 diagnose=(service.kubectl("describe", "service"),),
                 cause=workload_cause(service),
+                symptom_of=list_dead_node_ids(*(backend.node_name for backend in backends)),
             )
+        elif is_required:
+            served.append((name, webhook))
         if webhook.client_config.ca_bundle:
             yield from ctx.isolate(str(name), _check_ca_bundle(ctx, kind, name, webhook))
+    if served:
+        yield from check_calls(ctx, served)
 
 
 def _check_ca_bundle(

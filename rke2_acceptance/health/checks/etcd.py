@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.causes import (
@@ -35,6 +34,7 @@ from rke2_acceptance.health.causes import (
     etcd_member_cause,
     list_etcd_outage_causes,
 )
+from rke2_acceptance.health.checks.quorum import UNREACHABLE_CAUSE, check_quorum
 from rke2_acceptance.health.rates import (
     MIN_OBSERVATIONS,
     forecast_hours,
@@ -42,12 +42,10 @@ from rke2_acceptance.health.rates import (
     measure_share,
 )
 from rke2_acceptance.inventory.text import format_count
-from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import format_unit_hint
-from rke2_acceptance.queries.kube.lists import get_first_page, get_objects
-from rke2_acceptance.queries.kube.nodes import Lease, Nodes
+from rke2_acceptance.queries.kube.nodes import Nodes
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -57,7 +55,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.metrics import Metrics
 
-_UNREACHABLE_CAUSE: Final = "etcd unreachable"
 _SIZE_CAUSE: Final = "etcd size"
 _COUNT_OBJECTS_COMMAND: Final = (
     "kubectl get --raw /metrics | grep -E '^apiserver_(storage|resource)_objects'"
@@ -118,7 +115,9 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
                 where=name,
                 urgency=Urgency.CLUSTER_DOWN,
                 diagnose=(format_unit_hint(name, "rke2-server"),),
-                cause=ETCD_QUORUM_CAUSE,
+                # While the others have a leader, only this member is cut off.
+                cause=etcd_member_cause(name) if following > servers // 2 else ETCD_QUORUM_CAUSE,
+                symptom_of=("H10.quorum etcd",),
             )
     sample = ctx.query(EtcdStatus).via_all_servers.polling()
 
@@ -155,44 +154,7 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings unless every etcd node has exactly one healthy, voting member."""
     cluster = ctx.cluster
     servers = cluster.etcd_nodes
-    responding = {member.node for member in ctx.query(EtcdMembers).responding()}
-    quorum = len(servers) // 2 + 1
-    ctx.record(Measurement("etcd_members", len(responding), minimum=len(servers)))
-    stopped = [
-        node.name for node in servers if node.name not in responding and _is_stopped(ctx, node)
-    ]
-    if len(servers) - len(stopped) < quorum and _is_api_writing(ctx):
-        yield Finding(
-            f"etcd cannot be queried on {', '.join(stopped)}",
-            code="H10.unknown",
-            where="etcd",
-            level=Level.UNKNOWN,
-            details=("The Kubernetes API still writes, so etcd has a quorum.",),
-            diagnose=tuple(f"on {name}: sudo ss -ltnp | grep etcd" for name in stopped),
-            cause=_UNREACHABLE_CAUSE,
-        )
-        stopped = []
-    for name in stopped:
-        yield Finding(
-            "etcd is not running",
-            code="H10.stopped",
-            where=name,
-            urgency=Urgency.NODE_DOWN,
-            diagnose=(format_unit_hint(name, "rke2-server"),),
-            cause=etcd_member_cause(name),
-            symptom_of=list_etcd_outage_causes(name),
-        )
-    if len(servers) - len(stopped) < quorum:
-        yield Finding(
-            f"etcd has lost its quorum: it is not running on {', '.join(stopped)}",
-            code="H10.quorum",
-            where="etcd",
-            urgency=Urgency.CLUSTER_DOWN,
-            expected=f"expected at least {quorum} of {len(servers)} members",
-            diagnose=tuple(format_unit_hint(name, "rke2-server") for name in stopped),
-            fix=("Start the stopped members again. Do not remove a member or reset the cluster.",),
-            cause=ETCD_QUORUM_CAUSE,
-        )
+    yield from check_quorum(ctx)
     if len(servers) % 2 == 0:
         yield Finding(
             f"etcd has {len(servers)} members, which survive no more failures than "
@@ -258,23 +220,6 @@ def _describe_size(member: MemberState) -> str:
     return f"{member.node}: {size} on disk, {in_use} in use, quota {quota}"
 
 
-def _is_stopped(ctx: HealthContext, node: Node) -> bool:
-    """Return whether etcd's metrics port on the node refuses connections."""
-    with suppress(InconclusiveError):
-        return ctx.query(EtcdMetrics).alarms(node) is None
-    return False
-
-
-def _is_api_writing(ctx: HealthContext) -> bool:
-    """Return whether a leader has just renewed its Lease, which needs etcd's quorum."""
-    with suppress(InconclusiveError):
-        renewals = [lease.spec.renew_time for lease in get_objects(ctx, Lease)]
-        read_at = get_first_page(ctx, Lease.path).at
-        ages = [abs((read_at - renewal).total_seconds()) for renewal in renewals if renewal]
-        return any(age <= ctx.limits.leader_lease_age for age in ages)
-    return False
-
-
 def _find_leftover(ctx: HealthContext, finding: Finding) -> LeftoverMember | None:
     """Return the leftover member that a server's report about the members is about, if any."""
     if not finding.symptom_of:
@@ -336,7 +281,7 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
             )
         elif finding.level is Level.UNKNOWN:
             members = [name, *others]
-            outages = (API_CAUSE, _UNREACHABLE_CAUSE)
+            outages = (API_CAUSE, UNREACHABLE_CAUSE)
             yield finding.copy_with(symptom_of=(*_list_member_causes(members), *outages))
         elif leftover := _find_leftover(ctx, finding):
             yield _describe_leftover(ctx, leftover, finding)
@@ -356,9 +301,13 @@ def _list_member_causes(names: Iterable[str]) -> Iterator[str]:
 
 def check_performance(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings for each member's latencies, errors and elections in the last 24 hours."""
+    dead_members = causes.list_dead_member_ids(*(node.name for node in ctx.cluster.etcd_nodes))
     for node in ctx.cluster.etcd_nodes:
-        outages = (*_list_member_causes([node.name]), _UNREACHABLE_CAUSE)
-        yield from ctx.isolate(node.name, _check_member(ctx, node), symptom_of=outages)
+        outages = (*_list_member_causes([node.name]), UNREACHABLE_CAUSE)
+        for finding in ctx.isolate(node.name, _check_member(ctx, node), symptom_of=outages):
+            is_effect = finding.code in {"H9.elections", "H9.proposals", "H9.failed-requests"}
+            explanations = (*finding.symptom_of, *dead_members)
+            yield finding.copy_with(symptom_of=explanations) if is_effect else finding
 
 
 def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -428,7 +377,10 @@ def _check_counters(ctx: HealthContext, node: Node, metrics: Metrics) -> Iterato
         message = f"etcd had {format_count(elections, 'leader election')} in 24 hours"
         yield _build_finding("H9.elections", node, message, level).copy_with(occurrences=elections)
     slow = measure("slow requests", "etcd_server_slow_apply_total")
-    if slow > limits.etcd_slow_applies:
+    requests = metrics.count("etcd_mvcc_range_total") + metrics.count("etcd_mvcc_put_total")
+    counts = (metrics.total("etcd_server_slow_apply_total"), requests)
+    percent = _measure_percent(ctx, f"{node.name} slow applies", metrics, counts)
+    if slow > limits.etcd_slow_applies and percent > limits.etcd_slow_percent:
         yield _build_finding(
             "H9.slow-requests", node, f"etcd applied {slow} requests slowly in 24 hours"
         )
@@ -451,7 +403,8 @@ def _measure_percent(
 def _build_finding(code: str, node: Node, message: str, level: Level = Level.WARN) -> Finding:
     """Return a finding about the performance of the node's etcd member."""
     # Failed writes and elections are what an alarm or a lost member leads to; a slow disk is not.
-    has_own_cause = code in {"H9.fsync", "H9.commit"}
+    is_slow_disk = code in {"H9.fsync", "H9.commit"}
+    explanations = (ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE, causes.ETCD_SLOW_DISK_CAUSE)
     return Finding(
         message,
         code=code,
@@ -460,6 +413,6 @@ def _build_finding(code: str, node: Node, message: str, level: Level = Level.WAR
         urgency=Urgency.DEGRADED if level is Level.FAIL else Urgency.AT_RISK,
         diagnose=(f"on {node.name}: vmstat 1 5",),
         fix=("Find out what competes with etcd for its disk, CPU or network.",),
-        cause="etcd performance",
-        symptom_of=() if has_own_cause else (causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE),
+        cause=causes.ETCD_SLOW_DISK_CAUSE if is_slow_disk else "etcd performance",
+        symptom_of=() if is_slow_disk else explanations,
     )

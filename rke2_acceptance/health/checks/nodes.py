@@ -193,6 +193,9 @@ def _build_node_down_finding(code: str, name: str, message: str, **fields: Any) 
             causes.ETCD_NOSPACE_CAUSE,
             causes.full_disk_cause(name),
             causes.read_only_disk_cause(name),
+            causes.ETCD_QUORUM_CAUSE,
+            # A server's kubelet reports to its own API server, which uses its own etcd member.
+            *causes.list_dead_member_ids(name),
         ),
         **fields,
     )

@@ -6,10 +6,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.checks import certificates, resources, system
+from rke2_acceptance.health.checks import certificates, quorum, resources, runtime, system
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import format_unit_hint
@@ -31,7 +30,9 @@ _CAUSE_CODES: Final = (
     "H11.disk",
     "H11.inodes",
     "H10.quorum",
+    "H10.unresponsive",
     "H13.stopped",
+    "H13.runtime",
     "H10.stopped",
 )
 
@@ -56,6 +57,7 @@ def explain_api_outage(ctx: HealthContext) -> Iterator[Finding]:
         details=(f"/readyz: {readiness}",) if readiness else (),
         diagnose=(format_unit_hint(server.name, "rke2-server"),),
         cause=causes.API_CAUSE,
+        suspects=(server.name,),
     )
     if found:
         cause, *others = found
@@ -64,6 +66,7 @@ def explain_api_outage(ctx: HealthContext) -> Iterator[Finding]:
             details=(*(f"also: {other.observed}" for other in others), *outage.details),
             diagnose=cause.diagnose,
             fix=cause.fix,
+            suspects=() if cause.code == "H10.quorum" else outage.suspects,
             symptom_of=(cause.cause or cause.id,),
         )
     elif readiness and any(name.startswith("etcd") for name in readiness.failing_checks):
@@ -86,7 +89,8 @@ def _list_causes(ctx: HealthContext, server: Node) -> list[Finding]:
         certificates.check_ca_certificates,
         certificates.check_node_certificates,
         resources.check_disks,
-        check_local_etcd,
+        quorum.check_local_etcd,
+        runtime.check_container_runtime,
         system.check_rke2_unit,
     )
     failures = [
@@ -96,38 +100,6 @@ def _list_causes(ctx: HealthContext, server: Node) -> list[Finding]:
         if finding.code in _CAUSE_CODES and finding.urgency is not Urgency.AT_RISK
     ]
     return sorted(failures, key=lambda finding: _CAUSE_CODES.index(finding.code))
-
-
-def check_local_etcd(ctx: HealthContext, server: Node) -> Iterator[Finding]:
-    """Yield what one etcd member can tell without the API and without a list of its peers."""
-    if not server.runs_etcd:
-        return
-    etcd = ctx.query(EtcdMetrics)
-    diagnose = (format_unit_hint(server.name, "rke2-server"),)
-    if etcd.alarms(server) is None:
-        yield Finding(
-            "etcd is not running",
-            code="H10.stopped",
-            where=server.name,
-            urgency=Urgency.NODE_DOWN,
-            diagnose=diagnose,
-            cause=causes.etcd_member_cause(server.name),
-            symptom_of=causes.list_etcd_outage_causes(server.name),
-        )
-    elif not etcd.metrics(server).total("etcd_server_has_leader"):
-        yield Finding(
-            f"etcd has lost its quorum: the member on {server.name} has no leader",
-            code="H10.quorum",
-            where="etcd",
-            urgency=Urgency.CLUSTER_DOWN,
-            details=("the other members are down, or this one is cut off from them",),
-            diagnose=diagnose,
-            fix=(
-                "Start the other etcd servers, and check that they reach each other on port 2380.",
-                "Do not remove a member or reset the cluster.",
-            ),
-            cause=causes.ETCD_QUORUM_CAUSE,
-        )
 
 
 def report_unknown_nodes(ctx: HealthContext) -> Iterator[Finding]:

@@ -31,6 +31,10 @@ if TYPE_CHECKING:
 _ALL_RESTARTS: Final = "restarts:*"
 # The kubelet resets its back-off once a container has run for this long.
 _BACK_OFF_RESET: Final = timedelta(minutes=10)
+_STATIC_POD_REPAIR: Final = (
+    "Correct the error in its log. RKE2's static pods take their flags from the node's "
+    "config.yaml. A lost leader election means that etcd or the API server is slow."
+)
 # Each static pod of a server, with the role that has it and the flag that disables it.
 _SERVER_PODS: Final = (
     ("etcd", "etcd", "etcd"),
@@ -291,5 +295,7 @@ def _build_finding(code: str, pod: PodSummary, message: str, **fields: Any) -> F
     }
     if pod.owner == "Node" and not pod.name.startswith("kube-proxy"):
         etcd = causes.etcd_member_cause(pod.node), causes.ETCD_NOSPACE_CAUSE
-        defaults["symptom_of"] = (*etcd, causes.ETCD_QUORUM_CAUSE)
+        defaults["symptom_of"] = (*etcd, causes.ETCD_QUORUM_CAUSE, causes.ETCD_SLOW_DISK_CAUSE)
+    if pod.owner == "Node" and code == "H17.crash-loop":
+        defaults["fix"] = (_STATIC_POD_REPAIR,)
     return Finding(message, code=code, where=pod.workload, **defaults | fields)

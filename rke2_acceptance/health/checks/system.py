@@ -113,7 +113,7 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
                 where=node.name,
                 level=Level.WARN,
                 urgency=Urgency.AT_RISK,
-                diagnose=(f"on {node.name}: systemctl status -- {shlex.quote(name)}",),
+                diagnose=(f"on {node.name}: sudo systemctl status -- {shlex.quote(name)}",),
                 symptom_of=(
                     causes.full_disk_cause(node.name),
                     causes.read_only_disk_cause(node.name),
@@ -165,8 +165,19 @@ def _check_system_agent(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Iterator[Finding]:
     """Yield findings if the systemd unit is stopped, is disabled or restarts too often."""
     stopped = partial(check_unit_running, unit, node.name)
+    explanations = []
+    if node.runs_etcd and cause == node_cause(node.name):
+        # RKE2 exits when it cannot use etcd, and servers that are down together are one outage.
+        if ctx.cluster.is_partial or ctx.cluster.etcd_nodes[1:]:
+            explanations.append(causes.ETCD_QUORUM_CAUSE)
+        explanations.append(f"H10.unresponsive {node.name}")
     yield from ctx.from_gate(
-        "H13.stopped", node.name, stopped, urgency=Urgency.NODE_DOWN, cause=cause
+        "H13.stopped",
+        node.name,
+        stopped,
+        urgency=Urgency.NODE_DOWN,
+        cause=cause,
+        symptom_of=explanations,
     )
     # `enabled-runtime` is stored in /run, so it does not survive a reboot.
     if unit.load == "loaded" and unit.file_state != "enabled":
@@ -186,6 +197,7 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     subject = f"{node.name}:{unit.name}"
     ctx.record(Measurement("service_restarts", restarts, "", subject, maximum=limit, trend=True))
     if restarts > limit:
+        slow_etcd = [causes.ETCD_SLOW_DISK_CAUSE] if unit.name == "rke2-server.service" else []
         yield Finding(
             f"systemd restarted {unit.name} {restarts} times in 24 hours",
             code="H13.restarts",
@@ -193,5 +205,5 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
             where=node.name,
             expected=f"expected at most {limit}",
             diagnose=(format_unit_hint(node.name, unit.name),),
-            symptom_of=(cause, causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE),
+            symptom_of=(cause, causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE, *slow_etcd),
         )

@@ -22,6 +22,7 @@ from rke2_acceptance.health.api_findings import (
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.pods import is_starting
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.tcp import Ports
@@ -145,6 +146,17 @@ def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
         if is_overdue or phase == "Lost":
             fields = {"cause": f"claim {name}", "symptom_of": _STORAGE_CAUSES}
             yield _build_finding("H20.claim", "pvc", name, f"the claim is {phase}", **fields)
+        age = seconds_since(ctx, name.deletion_due or ctx.now)
+        if claim.deleting and age > ctx.limits.stuck_deletion:
+            yield _build_finding(
+                "H20.terminating",
+                "pvc",
+                name,
+                f"the claim has been Terminating for {format_age(age)}",
+                level=get_level_for_age(ctx, age),
+                urgency=Urgency.AT_RISK,
+                cause=f"claim {name}",
+            )
     for volume in get_objects(ctx, PersistentVolume):
         yield from _check_volume(ctx, volume)
     for attachment in get_objects(ctx, VolumeAttachment):
@@ -192,6 +204,28 @@ def _check_longhorn_volumes(ctx: HealthContext) -> Iterator[Finding]:
             fix=(fix,),
             cause=cause,
         )
+    yield from _check_longhorn_volumes_exist(ctx)
+
+
+def _check_longhorn_volumes_exist(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the claims that are still Bound although Longhorn no longer has their volume."""
+    existing = {volume.name for volume in get_objects(ctx, LonghornVolume)}
+    for volume in get_objects(ctx, PersistentVolume):
+        csi = volume.spec.csi
+        if csi.driver != "driver.longhorn.io" or csi.volume_handle in existing:
+            continue
+        # The two lists are not read at the same moment, so a new volume can be in only one.
+        age = seconds_since(ctx, volume.metadata.exists_since)
+        if volume.status.phase == "Bound" and age > ctx.limits.kubectl:
+            claim = volume.spec.claim_ref
+            yield _build_finding(
+                "H20.volume-gone",
+                "pvc",
+                claim,
+                f"the claim is Bound, but its Longhorn volume {csi.volume_handle} does not exist",
+                diagnose=(claim.kubectl("describe", "pvc"), "kubectl get volumes.longhorn.io -A"),
+                cause=f"claim {claim}",
+            )
 
 
 def _check_volume(ctx: HealthContext, volume: PersistentVolume) -> Iterator[Finding]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.control_plane.charts import list_pending_charts
@@ -15,14 +16,22 @@ from rke2_acceptance.health.api_findings import (
     needs_api,
     seconds_since,
 )
-from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, workload_cause
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, list_dead_node_ids, workload_cause
 from rke2_acceptance.health.checks.pods import find_outside_causes, is_starting, waits_by_design
+from rke2_acceptance.health.checks.webhook_calls import list_webhook_causes
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.text import format_age, format_count, format_first_names
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
-from rke2_acceptance.queries.kube.lists import get_endpoints, get_nodes, get_objects, get_pods
+from rke2_acceptance.queries.kube.lists import (
+    get_endpoints,
+    get_latest_events,
+    get_nodes,
+    get_objects,
+    get_pods,
+)
 from rke2_acceptance.queries.kube.model import Reference
 from rke2_acceptance.queries.kube.services import Service
 from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, CronJob, DaemonSet, Job, Workload
@@ -115,7 +124,11 @@ def _check_controller(
         return
     broken = [pod for pod in pods if not pod.ready or find_outside_causes(pod, nodes)]
     outside = [find_outside_causes(pod, nodes, ctx.skipped) for pod in broken]
-    fields: dict[str, Any] = {"symptom_of": (ETCD_NOSPACE_CAUSE, _NO_LEADER)}
+    error = str(failure or "")
+    if not failure and len(pods) < controller.desired:
+        error = _find_creation_error(ctx, name)
+    webhooks = list_webhook_causes(ctx, error)
+    fields: dict[str, Any] = {"symptom_of": (*webhooks, ETCD_NOSPACE_CAUSE, _NO_LEADER)}
     if outside and all(outside) and not failure:
         explanations = dict.fromkeys(cause for pod_causes in outside for cause in pod_causes)
         fields = {"symptom_of": tuple(explanations), "namespace": ""}
@@ -125,12 +138,20 @@ def _check_controller(
         name,
         f"the {controller.kind_name} {message}",
         level=level,
-        details=(str(failure),) if failure else (),
+        details=(error,) if error else (),
         cause=workload_cause(name),
         waivable_as=tuple(("H17", str(pod)) for pod in broken),
         remaining=controller.remaining_work,
         **fields,
     )
+
+
+def _find_creation_error(ctx: HealthContext, name: Reference) -> str:
+    """Return why a controller cannot create pods. Only a Deployment says so in its status."""
+    with suppress(InconclusiveError):
+        if event := get_latest_events(ctx, "reason=FailedCreate").get(str(name)):
+            return event.summary
+    return ""
 
 
 def _find_missed_deadline(controller: Workload, gated: int) -> Condition | None:
@@ -377,6 +398,7 @@ def _describe_unserved_dns_service(ctx: HealthContext, service: Service) -> Find
             f"kubectl -n {service.namespace} get deployments,pods -o wide",
         ),
         cause=workload_cause(workload),
+        symptom_of=list_dead_node_ids(*(endpoint.node_name for endpoint in endpoints)),
         # Earlier releases used the bundled name for any DNS Service.
         waivable_as=(
             ("H31", _COREDNS),

@@ -279,6 +279,19 @@ H20.inodes:
     It warns below {volume_free_warning_percent} % free, and fails below {volume_free_percent} %.
   repair: Delete small files that are no longer needed, or request more storage in the claim.
 
+H20.volume-gone:
+  policy: []
+  meaning: A claim is Bound, but its Longhorn volume was deleted, so its pods cannot use their data.
+  repair: Restore the volume from a Longhorn backup, or give the workload a new claim.
+
+H20.terminating:
+  policy: [user-activity]
+  meaning: A claim was deleted, but a pod still uses it. It disappears when that pod ends.
+  limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
+  repair: >-
+    If its data is needed, copy it or set the volume's reclaim policy to Retain. Only then stop the
+    pods that use the claim.
+
 H20.replicas:
   policy: []
   accepted_with: [next.volumes, after.volumes]
@@ -294,6 +307,16 @@ H21.no-endpoint:
   repair: >-
     Bring back the pods behind the webhook's Service. Delete the webhook's configuration only if its
     product was uninstalled.
+
+H21.unreachable:
+  policy: []
+  meaning: The API server's calls to a required webhook fail, although its pods may be Ready.
+  limit: >-
+    It fails if calls have failed and the webhook is still unreachable. It warns if the port is
+    open, but no call has succeeded yet.
+  repair: >-
+    Make the webhook listen on its Service's target port, with a certificate that its caBundle
+    trusts. If calls time out, check the pod network and the network policies.
 
 H21.ca-bundle:
   policy: []

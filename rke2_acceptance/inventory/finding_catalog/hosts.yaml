@@ -228,8 +228,8 @@ H9.slow-requests:
   policy: []
   meaning: etcd answers or applies requests slowly.
   limit: >-
-    It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s, or more than
-    {etcd_slow_applies} are applied slowly in 24 hours.
+    It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s, or if that share,
+    and more than {etcd_slow_applies} requests, are applied slowly in 24 hours.
   repair: Look for clients that list many objects, and for a saturated disk or CPU on the server.
 
 H9.failed-requests:
@@ -259,6 +259,19 @@ H10.stopped:
   repair: >-
     Repair what the journal of rke2-server reports. Start the unit unless it was stopped for
     maintenance or a restore. Stop no other server until this member is back.
+
+H10.unresponsive:
+  policy: [caused-by-restart]
+  meaning: etcd on a server lets requests time out, even those from its own host.
+  repair: >-
+    If the process is stopped (state T), resume it with SIGCONT. If it waits for its disk (state D),
+    repair the disk. Stop no other server until this member is back.
+
+H10.unreachable:
+  policy: [caused-by-restart]
+  meaning: The other etcd members cannot reach a server, and its host cannot be queried either.
+  repair: >-
+    Check the machine's power, console and network. Stop no other server until this one is back.
 
 H10.quorum:
   policy: [never-accepted]
@@ -367,6 +380,13 @@ H13.stopped:
     Find out in its journal why it stopped. Unless it was stopped for maintenance or a restore,
     repair that and start the unit.
 
+H13.runtime:
+  policy: [caused-by-restart]
+  meaning: RKE2 is running on a node, but its containerd refuses requests or lets them time out.
+  repair: >-
+    If the process is stopped (state T), resume it with SIGCONT. If it waits for its disk (state D),
+    repair the disk. Otherwise restart RKE2 on this node, while the other servers are healthy.
+
 H13.disabled:
   policy: []
   meaning: The unit of RKE2 or keepalived will not start at the next boot.
@@ -461,6 +481,14 @@ H41.transmit-errors:
   meaning: An interface fails to send packets.
   limit: It warns above {network_errors_percent} % of the packets.
   repair: Check the link's speed and duplex, and the kernel's log for errors of the driver.
+
+H41.io-errors:
+  policy: [counter]
+  meaning: The kernel has logged errors of a disk, a mounted volume or a file system.
+  limit: Any such error in the last hour fails.
+  repair: >-
+    Find out which disk or volume the device is, and save its data. Repair or replace the storage
+    behind it, and check the file system only while it is not mounted.
 
 H41.raid-degraded:
   policy: []

@@ -111,7 +111,7 @@ def get_rke2_unit_name(node: Node) -> str:
 def format_unit_hint(host: str, unit: str) -> str:
     """Return a hint with the commands that show a unit's status and recent log."""
     name = unit.removesuffix(".service")
-    return Diagnose(f"on {host}: systemctl status {name}; journalctl -u {name} -n 50")
+    return Diagnose(f"on {host}: systemctl status {name}; sudo journalctl -u {name} -n 50")
 
 
 class Units(Observer):

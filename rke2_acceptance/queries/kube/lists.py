@@ -124,7 +124,12 @@ def get_endpoints(ctx: Context) -> dict[str, list[Endpoint]]:
 
 def get_latest_pod_warnings(ctx: Context) -> dict[str, Event]:
     """Return the latest warning event of each pod that has one, by `namespace/name`."""
-    selector = quote("type=Warning,involvedObject.kind=Pod", safe="")
+    return get_latest_events(ctx, "type=Warning,involvedObject.kind=Pod")
+
+
+def get_latest_events(ctx: Context, field_selector: str) -> dict[str, Event]:
+    """Return the latest matching event of each object that has one, by `namespace/name`."""
+    selector = quote(field_selector, safe="")
     path = f"/api/v1/events?limit={PAGE_SIZE}&fieldSelector={selector}"
     request = KubeGet(path, ctx.limits.kubectl)
     return _summarize_once(ctx, ctx.client.send([request])[request], Event, _keep_latest_events)

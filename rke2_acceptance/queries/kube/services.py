@@ -69,8 +69,14 @@ class EndpointSlice(Object, frozen=True):
         return self.metadata.labels.get("kubernetes.io/service-name", "")
 
 
+class ServiceReference(Reference, frozen=True):
+    """The Service and the port that the API server calls."""
+
+    port: int = 443
+
+
 class _Backend(Struct, frozen=True):
-    service: Reference | None = None
+    service: ServiceReference | None = None
     ca_bundle: str = ""
 
 

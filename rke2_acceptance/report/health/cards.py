@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.applylog.network import SUSPECTED
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.inventory.run_kinds import find_run_kind
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import Finding, Level
@@ -91,7 +91,8 @@ def _find_root(finding: Finding, by_name: Mapping[str, Finding]) -> Finding:
         causes = [
             cause
             for cause in candidates
-            if _get_cause(cause) != _get_cause(current) and cause.rank[0] <= current.rank[0]
+            if _get_cause(cause) != _get_cause(current) or cause.id in current.symptom_of
+            if cause is not current and cause.rank[0] <= current.rank[0]
         ]
         if not causes:
             return current
@@ -130,8 +131,8 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command(*_select_checks(checks))]
         excuse = "excused: " if main.excused_by else ""
-        # The findings of the network test name their nodes in their own words.
-        headline = main.observed if main.check == NETWORK_CHECK else main.headline
+        kind = find_run_kind([main.check])
+        headline = main.observed if kind and kind.findings_name_subject else main.headline
         cards.append(
             Card(
                 CardStatus(main.level.value),
@@ -147,8 +148,8 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
 
 def _select_checks(checks: Sequence[str]) -> list[str]:
     """Return the arguments that run these checks again. A custom check is selected by its path."""
-    if list(checks) == [NETWORK_CHECK]:
-        return ["-m", NETWORK_CHECK]
+    if kind := find_run_kind(checks):
+        return ["-m", kind.get_marker(checks[0])]
     custom = unique_nonempty(check.partition("(")[0] for check in checks if "::" in check)
     built_in = [check for check in checks if "::" not in check]
     if not built_in:
@@ -165,6 +166,13 @@ def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]
     if main.level is Level.UNKNOWN and not main.cause:
         others = [finding for finding in problem.findings if finding.where != main.where]
     symptoms = [finding for finding in problem.symptoms if finding.level is not Level.UNKNOWN]
+    # Why a culprit's host cannot be reached is evidence, unlike the other UNKNOWN findings.
+    others += [
+        finding
+        for finding in problem.symptoms
+        if finding.cause == f"{finding.where} is unreachable"
+        if finding.where in {main.where, *main.suspects}
+    ]
     unchecked = unique_nonempty(
         finding.check for finding in everything if finding.level is Level.UNKNOWN
     )

@@ -114,20 +114,24 @@ async def rke2_killall(call: Invocation) -> int:
 
 
 async def crictl(call: Invocation) -> int:
-    """Simulate `crictl --runtime-endpoint SOCKET pods -o json`."""
+    """Simulate `crictl --runtime-endpoint SOCKET` with `pods -o json` or `version`."""
     error_template = "Incorrect Usage: flag provided but not defined: {flag}"
     options = call.parse_options(
-        "", "-r|--runtime-endpoint -o|--output -c|--config", error_template
+        "", "-r|--runtime-endpoint -o|--output -c|--config -t|--timeout", error_template
     )
-    if options.positional != ["pods"] or options.get("-o") != "json":
-        raise UsageError("crictl: the lab supports only `pods -o json`")
+    is_version = options.positional == ["version"]
+    if not is_version and (options.positional != ["pods"] or options.get("-o") != "json"):
+        raise UsageError("crictl: the lab supports only `pods -o json` and `version`")
     endpoint = options.get("-r") or _CONTAINERD_SOCKET
     if (
         call.user == "root"
         and endpoint == _CONTAINERD_SOCKET
         and "containerd" in call.host.processes
     ):
-        call.print_lines(json.dumps({"items": list(_iterate_pod_sandboxes(call))}, indent=2))
+        if is_version:
+            call.print_lines("Version:  0.1.0", "RuntimeName:  containerd")
+        else:
+            call.print_lines(json.dumps({"items": list(_iterate_pod_sandboxes(call))}, indent=2))
         return 0
     reason = "connection refused" if endpoint == _CONTAINERD_SOCKET else "no such file or directory"
     reason = reason if call.user == "root" else "permission denied"

@@ -416,7 +416,7 @@ async def journalctl(call: Invocation) -> None:
     """Simulate `journalctl -u UNIT [-n N] [-p LEVEL] [--since=@EPOCH] [-o short|cat|json]`."""
     value_options = "-u|--unit -n|--lines -o|--output --since --until -p|--priority --output-fields"
     options = call.parse_options(
-        "--no-pager -q|--quiet -r -e -b -a|--all", value_options, INVALID_OPTION_TEMPLATE
+        "--no-pager -q|--quiet -r -e -b -k -a|--all", value_options, INVALID_OPTION_TEMPLATE
     )
     output_format, level = options.get("-o") or "short", options.get("-p") or "debug"
     if output_format not in ("short", "cat", "json"):
@@ -430,6 +430,8 @@ async def journalctl(call: Invocation) -> None:
         for entry in lines
         if any(fnmatchcase(entry.unit, pattern) for pattern in names or ["*"])
     ]
+    if "-k" in options:
+        lines = [line for line in lines if line.program == "kernel"]
     for option, keep_later in (("--since", True), ("--until", False)):
         if (text := options.get(option)) is not None:
             boundary = _parse_timestamp(call, text)

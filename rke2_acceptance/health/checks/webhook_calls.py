@@ -1,0 +1,158 @@
+"""H21: the API servers can call the required webhooks, which Ready pods alone do not prove.
+
+The API servers count failed calls, but not when they happened. A webhook with such calls is
+therefore contacted through the API server's proxy, to see whether it is unreachable now.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+from urllib.parse import quote
+
+from rke2_acceptance.health.causes import workload_cause
+from rke2_acceptance.health.checks.components import (
+    WEBHOOK_CALLS_METRIC,
+    WEBHOOK_REJECTIONS_METRIC,
+    query_api_server_metrics,
+)
+from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.lists import get_objects
+from rke2_acceptance.queries.kube.services import MutatingWebhooks, ValidatingWebhooks
+from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS
+from rke2_acceptance.queries.requests import HttpResponse, KubeGet, NoResponse
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.queries.kube.model import Reference
+    from rke2_acceptance.queries.kube.services import ServiceReference, Webhook
+
+_FAILED_CALL: Final = re.compile(r'failed calling webhook "([^"]+)"')
+_NAME_LABEL: Final = re.compile(r'\bname="([^"]+)"')
+# A request that the webhook itself denies has the type `no_error`.
+_CALL_ERROR_LABEL: Final = 'error_type="calling_webhook_error"'
+_DIAL_ERROR: Final = re.compile(rb"dial tcp|while dialing|no service port")
+
+
+def check_calls(
+    ctx: HealthContext, webhooks: Sequence[tuple[Reference, Webhook]]
+) -> Iterator[Finding]:
+    """Yield the webhooks whose calls fail. Each is given with the name of its configuration."""
+    failed, total = _count_calls(ctx)
+    errors = _find_controller_errors(ctx)
+    for configuration, webhook in webhooks:
+        name = webhook.name
+        error = errors.get(name, "")
+        if not (failed[name] or error):
+            continue
+        service = webhook.client_config.service
+        obstacle = _probe(ctx, service) if service else None
+        none_succeeded = failed[name] >= max(total[name], 1)
+        if obstacle is None:
+            is_broken = bool(error) or none_succeeded
+        else:
+            # The proxy does not verify the webhook's certificate.
+            is_broken = bool(obstacle) or "x509:" in error
+        count = f"the API servers have counted {format_count(failed[name], 'failed call')}"
+        diagnose = [f"kubectl get --raw /metrics | grep ^{WEBHOOK_REJECTIONS_METRIC}"]
+        if service and obstacle:
+            diagnose = [
+                f"kubectl get --raw {_format_proxy_path(service)}",
+                service.kubectl("describe", "service"),
+            ]
+        finding = Finding(
+            f"webhook {name} cannot be called, so every request that it matches is rejected",
+            code="H21.unreachable",
+            where=str(configuration),
+            details=filter(None, (obstacle or error, count if failed[name] else "")),
+            diagnose=diagnose,
+            cause=workload_cause(service or configuration),
+        )
+        if is_broken:
+            yield finding
+        elif none_succeeded:
+            yield finding.copy_with(
+                observed=f"no call of webhook {name} has succeeded yet, although its port is open",
+                level=Level.WARN,
+                urgency=Urgency.AT_RISK,
+            )
+
+
+def list_webhook_causes(ctx: HealthContext, error: str) -> list[str]:
+    """Return the ids of the findings that would explain an error about a webhook's failed call."""
+    if match := _FAILED_CALL.search(error):
+        with suppress(InconclusiveError):
+            return [
+                f"{code} {configuration}"
+                for kind in (ValidatingWebhooks, MutatingWebhooks)
+                for configuration in get_objects(ctx, kind)
+                if any(webhook.name == match[1] for webhook in configuration.webhooks)
+                for code in ("H21.no-endpoint", "H21.unreachable")
+            ]
+    return []
+
+
+def _count_calls(ctx: HealthContext) -> tuple[Counter[str], Counter[str]]:
+    """Return the failed calls and all calls of each webhook since the API servers started.
+
+    H35 reports an API server that does not answer, so this is only inconclusive if none does.
+    """
+    failed = Counter[str]()
+    total = Counter[str]()
+    servers = [node for node in ctx.cluster.api_servers if ctx.includes(node.name)]
+    errors = []
+    for server in servers:
+        try:
+            series = query_api_server_metrics(ctx, server).series
+        except InconclusiveError as error:
+            errors.append(error)
+            continue
+        for counts, metric, label in (
+            (failed, WEBHOOK_REJECTIONS_METRIC, _CALL_ERROR_LABEL),
+            (total, WEBHOOK_CALLS_METRIC, ""),
+        ):
+            for labels, value in series.get(metric, ()):
+                if label in labels and (name := _NAME_LABEL.search(labels)):
+                    counts[name[1]] += int(value)
+    if errors and len(errors) == len(servers):
+        raise errors[0]
+    return failed, total
+
+
+def _find_controller_errors(ctx: HealthContext) -> dict[str, str]:
+    """Return the error of each webhook that keeps a controller from creating its pods."""
+    return {
+        match[1]: failure.message[match.start() :]
+        for kind in WORKLOAD_KINDS
+        for controller in get_objects(ctx, kind)
+        if (failure := controller.status.find("ReplicaFailure", "True"))
+        if (match := _FAILED_CALL.search(failure.message))
+    }
+
+
+def _probe(ctx: HealthContext, service: ServiceReference) -> str | None:
+    """Return why the API server cannot connect, "" if it can, or None if that is not known."""
+    request = KubeGet(_format_proxy_path(service), ctx.limits.kubectl)
+    result = ctx.client.send([request])[request]
+    if isinstance(result, NoResponse):
+        return f"the API server gets no answer from port {service.port} of the Service {service}"
+    if not isinstance(result, HttpResponse):
+        return None
+    if result.status >= 500 and _DIAL_ERROR.search(result.body):
+        return f"the Service {service} is unreachable: {objects.get_api_error_message(result)}"
+    # The API server's own refusals are Status objects. Any other response is the webhook's.
+    return None if re.search(rb'"kind":\s*"Status"', result.body) else ""
+
+
+def _format_proxy_path(service: ServiceReference) -> str:
+    """Return the API path that leads to the root of the webhook's server, which admits nothing."""
+    namespace = quote(service.namespace, safe="")
+    name = quote(service.name, safe="")
+    return f"/api/v1/namespaces/{namespace}/services/https:{name}:{service.port}/proxy/"

@@ -19,6 +19,7 @@ from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.advice import add_target_options
 from rke2_acceptance.report.cards import FAILING_VERDICTS, Card, CardStatus
+from rke2_acceptance.report.explanations import explain_health_rows
 from rke2_acceptance.report.findings import unique_nonempty
 
 if TYPE_CHECKING:
@@ -124,6 +125,7 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             finding.check for finding in (*problem.findings, *problem.symptoms)
         )
         rows = _build_rows(problem, checks)
+        rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], by_check.values())
         for label in ("diagnose", "fix"):
             rows[label] = [add_target_options(row, target) for row in rows[label]]
         if main.level is not Level.WARN:

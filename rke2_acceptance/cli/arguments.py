@@ -1,34 +1,52 @@
-"""Separates a subcommand's words from pytest's options, and prints a subcommand's help.
+"""Separates a subcommand's words from pytest's options.
 
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 
 from __future__ import annotations
 
-import argparse
-from functools import partial
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import find_similar
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-_FLAGS: Final = {"-v", "-vv", "-q", "-x", "-s", "--verbose", "--quiet", "--allow-skips"} | {
-    name for name, settings in ALL_OPTIONS.items() if "metavar" not in settings
-}
+_TYPO_SIMILARITY: Final = 0.8
 
 
 def takes_value(argument: str) -> bool:
     """Return whether the next word is certain to be this option's value."""
-    return argument == "-k" or (argument in ALL_OPTIONS and argument not in _FLAGS)
+    return argument in {"-k", "-m"} or "metavar" in ALL_OPTIONS.get(argument, {})
 
 
 def may_take_value(argument: str) -> bool:
     """Return whether the argument is an option without a value that is not known to be a flag."""
-    return argument.startswith("-") and "=" not in argument and argument not in _FLAGS
+    if not argument.startswith("-") or "=" in argument or argument in {"-", "--"}:
+        return False
+    name = argument.replace("--rke2-", "--")
+    if name in ALL_OPTIONS or takes_value(name):
+        return takes_value(name)
+    from rke2_acceptance.session.commands.launcher import load_pytest_options
+
+    is_flag = load_pytest_options()
+    if name in is_flag:
+        return not is_flag[name]
+    if not name.startswith("--"):
+        # Short options can be combined, as in `-vvv` or `-xk`, and `-rA` contains its value.
+        *leading, last = (is_flag.get(f"-{letter}", False) for letter in name[1:])
+        return all(leading) and not last
+    # A mistyped flag must not swallow the next word, or the error would be about that word.
+    similar = find_similar(name, ALL_OPTIONS, _TYPO_SIMILARITY)
+    return similar is None or takes_value(similar)
+
+
+def list_option_values(arguments: list[str], name: str) -> list[str]:
+    """Return the values that an option was given, as `--name=VALUE` or as `--name VALUE`."""
+    return [
+        argument.removeprefix(f"{name}=")
+        for previous, argument in pairwise(["", *arguments])
+        if previous == name or argument.startswith(f"{name}=")
+    ]
 
 
 def split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
@@ -40,29 +58,16 @@ def split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
     options: list[str] = []
     for previous, argument in pairwise(["", *arguments]):
         is_value = may_take_value(previous)
-        (options if is_value or argument.startswith("-") else positional).append(argument)
+        is_option = argument.startswith("-") and argument != "-"
+        (options if is_value or is_option else positional).append(argument)
     return positional, options
 
 
-def print_help(
-    usage: str, description: str, options: Mapping[str, Mapping[str, Any]], epilog: str = ""
-) -> int:
-    """Print a subcommand's help with the given options, and return the exit status 0."""
-    parser = argparse.ArgumentParser(
-        usage=f"{COMMAND_NAME} {usage}",
-        description=description,
-        epilog=epilog or None,
-        add_help=False,
-        formatter_class=partial(
-            argparse.RawDescriptionHelpFormatter, max_help_position=26, width=100
-        ),
-    )
-    for name, settings in options.items():
-        parser.add_argument(name, **settings)
-    print(parser.format_help().rstrip())
-    return 0
-
-
 def select_options(*names: str) -> dict[str, dict[str, Any]]:
-    """Return the settings of the named options of the suite."""
-    return {name: ALL_OPTIONS[name] for name in names}
+    """Return the settings of the named options of the suite. `--format` brings `--json`."""
+    options = {}
+    for name in names:
+        options[name] = ALL_OPTIONS[name]
+        if name == "--format":
+            options["--json"] = {"action": "store_true", "help": "the same as --format=json"}
+    return options

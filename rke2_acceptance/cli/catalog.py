@@ -10,14 +10,14 @@ import ast
 import inspect
 import os
 import sys
-import textwrap
 from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cli.selectors import find_gate, find_phase
-from rke2_acceptance.cli.usage import UsageError, wants_help
+from rke2_acceptance.cli.help import Help, get_text_width, wrap
+from rke2_acceptance.cli.selectors import PHASES, find_gate, find_phase
+from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.gates import (
     FREEZE_ADVICE,
     GATES,
@@ -27,6 +27,7 @@ from rke2_acceptance.gates import (
     build_graph,
     group_by_rollback,
 )
+from rke2_acceptance.inventory.argument_errors import explain_unknown_arguments
 from rke2_acceptance.inventory.finding_catalog import find_entry, list_codes
 from rke2_acceptance.inventory.health_checks import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
@@ -66,21 +67,21 @@ _OWN_GATES: Final = {
 
 _NETWORK_TITLE: Final = "Pods reach pods on other nodes, Services and DNS."
 _WAIVER_DURATION: Final = timedelta(days=30)
-_WIDTH: Final = 100
 _LABEL_WIDTH: Final = 14
-_LIST_HELP: Final = f"""\
-usage: {COMMAND_NAME} list [gates|checks|network|PHASE|upgrade|maintenance|KIND] [--inventory=FILE]
-
+_SECTIONS: Final = ("gates", "upgrade", "maintenance", "checks", NETWORK_CHECK)
+_OPTIONS: Final = {
+    "--inventory": {"metavar": "FILE", "help": "the cluster (default: $RKE2_INVENTORY, or none)"}
+}
+_LIST_HELP: Final = """\
 List the gates of the runbook, of upgrades and of maintenance in running order, and the checks.
 With `gates` (the runbook's), `checks` or a phase such as `c`, list only those.
 With `upgrade`, `maintenance` or a kind such as `reboot`, list the gates of that roll.
 With --inventory or $RKE2_INVENTORY, list what applies to that cluster and what is left out."""
-_EXPLAIN_HELP: Final = f"""\
-usage: {COMMAND_NAME} explain ID… [--inventory=FILE]
-
+_EXPLAIN_HELP: Final = """\
 For a finding's code (H6.no-copy), print its meaning, its limit, its repair and a waiver to paste.
-For a check (H7 or etcd-quota), a gate (node.etcd or C.1) or a phase (c), describe what it verifies,
-what it needs, and how to run it. For the runbook, this includes its escalation and rollback.
+For a check (H7 or etcd-quota), a gate (node.etcd or C.1) or a phase (c), describe what it \
+verifies, what it needs, and how to run it. For the runbook, this includes its \
+escalation and rollback.
 For FREEZE, print what is forbidden after a failed restore, and the options for recovery.
 With --inventory or $RKE2_INVENTORY, describe it as it applies to that cluster."""
 
@@ -148,14 +149,35 @@ def _explain_left_out(declared: DeclaredGate, cluster: Cluster | None) -> str | 
     return explain_missing_parts(declared.gate.requires, present)
 
 
+def describe_list(_step: str | None) -> Help:
+    """Return the help of `list`."""
+    usage = "list [gates | checks | network | PHASE | upgrade | maintenance | KIND] [OPTIONS]"
+    return Help(usage, _LIST_HELP, _OPTIONS, words=[*_SECTIONS, *PHASES, *RollKind])
+
+
+def describe_explain(_step: str | None) -> Help:
+    """Return the help of `explain`."""
+    return Help("explain ID… [OPTIONS]", _EXPLAIN_HELP, _OPTIONS, words=_list_explainable())
+
+
+def _list_explainable() -> list[str]:
+    """Return the ids, names and codes that `explain` describes."""
+    return [
+        *(gate.id for gate in GATES),
+        *(name for check in CHECKS for name in (check.id, check.name)),
+        "FREEZE",
+        *_list_gate_ids(),
+        NETWORK_CHECK,
+        *(code for check in CHECKS for code in check.codes),
+        *list_codes(NETWORK_CHECK),
+    ]
+
+
 def list_items(arguments: list[str]) -> int:
     """Print the gates, the health checks or both, and return the exit status."""
-    if wants_help(arguments):
-        print(_LIST_HELP)
-        return 0
-    words, cluster = _parse_arguments(arguments)
+    words, cluster = _parse_arguments("list", arguments)
     graph, sections = build_graph(cluster), []
-    for word in words or ("gates", "upgrade", "maintenance", "checks", NETWORK_CHECK):
+    for word in words or _SECTIONS:
         if word == "gates":
             sections += [_format_phase(phase, graph) for phase in graph.steps]
             sections += ["\n".join(_format_left_out(graph, STEPS))] if graph.left_out else []
@@ -178,7 +200,7 @@ def list_items(arguments: list[str]) -> int:
     return 0
 
 
-def _parse_arguments(arguments: list[str]) -> tuple[list[str], Cluster | None]:
+def _parse_arguments(command: str, arguments: list[str]) -> tuple[list[str], Cluster | None]:
     """Return the words that say what to show, and the cluster of the inventory if there is one."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
     parser.add_argument("--inventory")
@@ -186,6 +208,8 @@ def _parse_arguments(arguments: list[str]) -> tuple[list[str], Cluster | None]:
         options, words = parser.parse_known_args(arguments)
     except argparse.ArgumentError as error:
         raise UsageError(str(error)) from None
+    if any(word.startswith("-") for word in words):
+        raise UsageError(explain_unknown_arguments(words, _OPTIONS, f"{COMMAND_NAME} {command}"))
     path = options.inventory or os.environ.get("RKE2_INVENTORY")
     if not path:
         return words, None
@@ -212,10 +236,7 @@ def _format_left_out(graph: TaskGraph, phases: Container[Step]) -> Iterator[str]
 
 def explain(arguments: list[str]) -> int:
     """Print the description of each named gate or check, and return the exit status."""
-    if wants_help(arguments):
-        print(_EXPLAIN_HELP)
-        return 0
-    words, cluster = _parse_arguments(arguments)
+    words, cluster = _parse_arguments("explain", arguments)
     if not words:
         raise UsageError(f"explain needs an id, for example: {COMMAND_NAME} explain H6.no-copy")
     print("\n\n".join(_describe(word, cluster) for word in words))
@@ -241,16 +262,9 @@ def _describe(word: str, cluster: Cluster | None) -> str:
         return _format_rows(*description)
     if _select_kinds(word):
         return _format_roll(word, cluster)
-    names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
-    names += [
-        "FREEZE",
-        *_list_gate_ids(),
-        NETWORK_CHECK,
-        *(code for c in CHECKS for code in c.codes),
-    ]
     raise UsageError(
         f"{quote_argument(word)} is not a gate or a health check. "
-        + suggest_names(word, names)
+        + suggest_names(word, _list_explainable())
         + f"`{COMMAND_NAME} list` shows them all."
     )
 
@@ -295,8 +309,11 @@ def _format_finding(check: Check | None, kind: str, cluster: Cluster | None) -> 
 def _format_waiver(code: str) -> str:
     """Return a waiver as YAML. It is not indented, so that it can be appended to an inventory."""
     until = datetime.now(UTC).date() + _WAIVER_DURATION
-    entry = f'{{check: {code}, object: "*", who: Your Name, until: {until}}}'
-    return f"health:\n  accept:\n    - {entry}"
+    fields = [f"check: {code}", 'object: "*"', "who: Your Name", f"until: {until}"]
+    entry = f"    - {{{', '.join(fields)}}}"
+    if len(entry) > get_text_width():
+        entry = "    - " + "\n      ".join(fields)
+    return f"health:\n  accept:\n{entry}"
 
 
 def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
@@ -436,7 +453,7 @@ def _format_roll(word: str, cluster: Cluster | None) -> str:
     for heading, rows in _list_steps(_select_kinds(word), cluster):
         width = max(len(gate_id) for gate_id, _ in rows) + 2
         lines = (_wrap(f"  {gate_id:<{width}}", text) for gate_id, text in rows)
-        sections.append("\n".join([heading, *lines]))
+        sections.append("\n".join([*wrap(heading), *lines]))
     return "\n\n".join(sections)
 
 
@@ -455,14 +472,7 @@ def _format_checks(cluster: Cluster | None) -> str:
 
 def _wrap(prefix: str, text: str) -> str:
     """Return the text after the prefix, with further lines indented to the same column."""
-    return textwrap.fill(
-        " ".join(text.split()),
-        _WIDTH,
-        initial_indent=prefix,
-        subsequent_indent=" " * len(prefix),
-        break_long_words=False,
-        break_on_hyphens=False,
-    )
+    return "\n".join(wrap(" ".join(text.split()), prefix))
 
 
 @cache

@@ -9,6 +9,8 @@ import os
 import sys
 from pathlib import Path
 
+from rke2_acceptance.cli.arguments import split_positional
+from rke2_acceptance.cli.mistakes import list_misread_options, list_overridden_options
 from rke2_acceptance.cli.usage import (
     SUBCOMMANDS,
     UsageError,
@@ -16,10 +18,18 @@ from rke2_acceptance.cli.usage import (
     format_unknown_command,
     wants_help,
 )
+from rke2_acceptance.inventory.argument_errors import RejectedArgumentsError, explain_argparse_error
 from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.run_kinds import load_function
+from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 
 _USAGE_ERROR_STATUS = 4
+_PYTEST = "session.commands.launcher:main"
+_UNLISTED_OPTIONS = (
+    *("--help", "--version", "--verbose", "--quiet", "--junitxml", "--html"),
+    *("--plan", "--lab-inventory", "--scenario", "--reports", "--operator"),
+)
+"""Options that are worth suggesting although the help of a subcommand may leave them out."""
 
 
 def run_command_line() -> int:
@@ -41,15 +51,23 @@ def run_command_line() -> int:
 def _dispatch(arguments: list[str]) -> int:
     """Run the subcommand that the first argument names, or else pytest with all arguments."""
     first, *rest = arguments or [""]
+    if first == "--complete-line":
+        return _call("cli.completion:print_candidates", rest)
+    if first.partition("=")[0] == "--completion":
+        return _call("cli.completion:print_script", [*first.split("=")[1:], *rest])
     if first == "help" and not _contains_tests(Path(first)):
-        return _dispatch([*rest[:1], "--help"])
+        return _dispatch([*rest, "--help"])
     if first in SUBCOMMANDS and (first in {"log", "lab"} or not _contains_tests(Path(first))):
-        if SUBCOMMANDS[first].describe and wants_help(rest):
-            print(SUBCOMMANDS[first].get_help(rest).format())
-            return 0
-        return _call(SUBCOMMANDS[first].function, rest)
+        return _run(first, rest)
+    if reordered := _move_subcommand_first(arguments):
+        return _dispatch(reordered)
     if _is_unknown_word(first) and "--pyargs" not in rest:
         raise UsageError(format_unknown_command(first))
+    return _run_without_subcommand(arguments)
+
+
+def _run_without_subcommand(arguments: list[str]) -> int:
+    """Print the overview or the version, or else run pytest."""
     if wants_help(arguments):
         print(format_overview())
         return 0
@@ -58,7 +76,36 @@ def _dispatch(arguments: list[str]) -> int:
 
         print(COMMAND_NAME, version(COMMAND_NAME))
         return 0
-    return _call("session.commands.launcher:main", arguments)
+    return _run("", arguments)
+
+
+def _move_subcommand_first(arguments: list[str]) -> list[str] | None:
+    """Return `health --lab` for `--lab health`, or None if no subcommand follows options."""
+    if SUBCOMMANDS.keys().isdisjoint(arguments) or "--pyargs" in arguments:
+        return None
+    words, options = split_positional(arguments)
+    if words and words[0] in SUBCOMMANDS and _is_unknown_word(words[0]):
+        return [*words, *options]
+    return None
+
+
+def _run(name: str, arguments: list[str]) -> int:
+    """Run the named subcommand, or pytest if the name is empty, and return the exit status."""
+    subcommand = SUBCOMMANDS.get(name)
+    if subcommand and wants_help(arguments):
+        print(subcommand.get_help(arguments).format())
+        return 0
+    for mistake in list_misread_options(arguments):
+        raise UsageError(mistake)
+    for warning in list_overridden_options(arguments):
+        print(f"warning: {warning}", file=sys.stderr)
+    try:
+        return _call(subcommand.function if subcommand else _PYTEST, arguments)
+    except RejectedArgumentsError as error:
+        own_options = subcommand.get_help(arguments).options if subcommand else ALL_OPTIONS
+        options = [*own_options, *_UNLISTED_OPTIONS]
+        command = f"{COMMAND_NAME} {name}".strip()
+        raise UsageError(explain_argparse_error(str(error), options, command)) from None
 
 
 def _call(function: str, arguments: list[str]) -> int:

@@ -6,13 +6,12 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 from __future__ import annotations
 
 import sys
-import textwrap
 from typing import TYPE_CHECKING, Final
 
 import yaml
 
-from rke2_acceptance.cli.arguments import print_help
-from rke2_acceptance.cli.usage import UsageError, wants_help
+from rke2_acceptance.cli.help import Help, format_table, get_text_width
+from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.document import FastSafeLoader
 from rke2_acceptance.inventory.examples import (
     TEMPLATES,
@@ -29,7 +28,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _ALL_SCENARIOS: Final = "scenarios"
-_WIDTH: Final = 100
 _DESCRIPTION: Final = f"""\
 List the examples, or print the one that NAME names.
 A GROUP, such as `rolls`, lists those scenarios of the lab, and `{_ALL_SCENARIOS}` lists them all.
@@ -37,13 +35,17 @@ A GROUP, such as `rolls`, lists those scenarios of the lab, and `{_ALL_SCENARIOS
 _EPILOG: Final = f"""\
 examples:
   {COMMAND_NAME} examples playbook > upgrade.yml
-  {COMMAND_NAME} health --lab --lab-inventory=load-balancer --scenario=health/old-certificates"""
+  {COMMAND_NAME} health --lab --scenario=health/old-certificates"""
+
+
+def describe(_step: str | None) -> Help:
+    """Return the help of the command."""
+    names = [*TEMPLATES, *list_inventories(), _ALL_SCENARIOS, *list_scenarios()]
+    return Help("examples [NAME | GROUP]", _DESCRIPTION, epilog=_EPILOG, words=names)
 
 
 def main(arguments: list[str]) -> int:
     """List the examples or print one, and return the exit status."""
-    if wants_help(arguments):
-        return print_help("examples [NAME | GROUP]", _DESCRIPTION, {}, _EPILOG)
     if arguments[1:]:
         raise UsageError(f"examples takes one name, but {quote_argument(arguments[1])} is a second")
     scenarios = list_scenarios()
@@ -72,7 +74,7 @@ def _format_overview(scenarios: Mapping[str, Path]) -> str:
     """Return the list of examples. It omits most scenarios, because there are hundreds."""
     return "\n".join(
         [
-            f"Files to save and adapt, as in `{COMMAND_NAME} examples playbook > upgrade.yml`:",
+            f"Files to adapt, as in `{COMMAND_NAME} examples playbook > upgrade.yml`:",
             _format_table(TEMPLATES, _read_first_comment),
             "",
             "Inventories to copy from, or to simulate with --lab --lab-inventory=NAME:",
@@ -83,23 +85,15 @@ def _format_overview(scenarios: Mapping[str, Path]) -> str:
             "",
             "To list more scenarios:",
             f"  {COMMAND_NAME} examples network     # faults of the pod network",
-            f"  {COMMAND_NAME} examples rolls       # upgrades and maintenance that go wrong",
+            f"  {COMMAND_NAME} examples rolls       # rolls that go wrong",
             f"  {COMMAND_NAME} examples {_ALL_SCENARIOS}   # all {len(scenarios)}",
         ]
     )
 
 
-def _format_table(examples: Mapping[str, Path], describe: Callable[[Path], str]) -> str:
-    column = max(map(len, examples)) + 4
-    return "\n".join(
-        textwrap.fill(
-            describe(path),
-            _WIDTH,
-            initial_indent=f"  {name}".ljust(column),
-            subsequent_indent=" " * column,
-        )
-        for name, path in examples.items()
-    )
+def _format_table(examples: Mapping[str, Path], summarize: Callable[[Path], str]) -> str:
+    rows = ((name, summarize(path)) for name, path in examples.items())
+    return "\n".join(format_table(rows, get_text_width() // 2))
 
 
 def _read_first_comment(path: Path) -> str:

@@ -5,26 +5,43 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
+import os
 import re
-import textwrap
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from rke2_acceptance.cli.arguments import may_take_value, print_help, select_options, takes_value
-from rke2_acceptance.cli.usage import wants_help
+from rke2_acceptance.cli.arguments import (
+    list_option_values,
+    may_take_value,
+    select_options,
+    split_positional,
+    takes_value,
+)
+from rke2_acceptance.cli.help import Help
+from rke2_acceptance.cli.mistakes import suggest_target
+from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
-from rke2_acceptance.inventory.installation import PACKAGE_DIR
+from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
+from rke2_acceptance.inventory.text import quote_argument, suggest_names
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, SUDO_OPTIONS, add_prefixes
 from rke2_acceptance.session.commands import launcher
 
 _DESCRIPTION: Final = """\
-Check a running cluster without changing it. CHECK is the id or the name of a check (default: all).
-PATH holds custom checks that are marked `health`. pytest's options, such as -v, work too.
-Exit status: 0 healthy; 1 a check failed or could not run; 2 interrupted or past the deadline;
+Check a running cluster without changing it. CHECK is the id or the name of a check \
+(default: all). PATH holds custom checks that are marked `health`. pytest's options, such as -v, \
+work too.
+Exit status: 0 healthy; 1 a check failed or could not run; 2 interrupted or past the deadline; \
 3 the log cannot be written; 4 the run was refused."""
-_TARGET_OPTIONS: Final = ("--ssh", "--ssh-config", "--forget", "--inventory", "--lab", "--reports")
-_LIST_WIDTH: Final = 98
+_TARGET_OPTIONS: Final = (
+    "--ssh",
+    "--ssh-config",
+    "--forget",
+    "--inventory",
+    "--lab",
+    "--lab-inventory",
+    "--reports",
+)
 _PRINTED_FILES: Final = {"--print-schema": "schema.json", "--print-alert-rules": "alerts.yaml"}
 _PRINT_OPTIONS: Final = {
     "--print-schema": {"action": "store_true", "help": "print the JSON Schema"},
@@ -34,14 +51,32 @@ _PRINT_OPTIONS: Final = {
 
 def main(arguments: list[str]) -> int:
     """Run the health checks and return the exit status."""
-    if wants_help(arguments):
-        return _print_help()
     if len(arguments) == 1 and arguments[0] in _PRINTED_FILES:
         print(
             (PACKAGE_DIR / "monitoring" / _PRINTED_FILES[arguments[0]]).read_text("utf-8"), end=""
         )
         return 0
+    _refuse_target_without_option(arguments)
     return launcher.main(to_pytest_arguments(arguments))
+
+
+def _refuse_target_without_option(arguments: list[str]) -> None:
+    """Raise `UsageError` for `health HOST` and `health INVENTORY`."""
+    if any(list_option_values(arguments, name) for name in ("--ssh", "--inventory")):
+        return
+    for word in split_positional(arguments)[0]:
+        is_directory = os.path.isdir(word) or os.path.isdir(SUITE_DIR / word)  # noqa: PTH112
+        question = suggest_target("health", word)
+        if question and not (is_directory or _resembles_check(word)):
+            raise UsageError(f"{quote_argument(word)} is not a health check.{question}")
+
+
+def _resembles_check(word: str) -> bool:
+    """Return whether a word is the id or the name of a check, or is probably meant as one."""
+    if find_check(word) or re.match(r"[Hh]\d+\b", word):
+        return True
+    has_only_letters = word.replace("-", "").isalpha()
+    return has_only_letters and bool(suggest_names(word, [check.name for check in CHECKS]))
 
 
 def to_pytest_arguments(arguments: list[str]) -> list[str]:
@@ -64,11 +99,13 @@ def _is_check(argument: str, previous: str) -> bool:
     return bool(is_name) and not may_take_value(previous)
 
 
-def _print_help() -> int:
-    """Print the help with the list of checks, and return the exit status 0."""
-    # The `=` keeps an id and its name on the same line.
-    names = ", ".join(f"{check.id}={check.name}" for check in CHECKS)
-    rows = textwrap.wrap(names, _LIST_WIDTH, break_on_hyphens=False)
-    epilog = "\n  ".join(["checks:", *rows]).replace("=", " ")
-    options = select_options(*_TARGET_OPTIONS, *SUDO_OPTIONS, *HEALTH_OPTIONS) | _PRINT_OPTIONS
-    return print_help("health [OPTIONS] [CHECK…] [PATH…]", _DESCRIPTION, options, epilog)
+def describe(_step: str | None) -> Help:
+    """Return the help of the command, with the list of checks."""
+    names = ", ".join(f"{check.id}\N{NO-BREAK SPACE}{check.name}" for check in CHECKS)
+    return Help(
+        "health [OPTIONS] [CHECK…] [PATH…]",
+        _DESCRIPTION,
+        select_options(*_TARGET_OPTIONS, *SUDO_OPTIONS, *HEALTH_OPTIONS) | _PRINT_OPTIONS,
+        epilog=f"checks: {names}",
+        words=[word for check in CHECKS for word in (check.name, check.id)],
+    )

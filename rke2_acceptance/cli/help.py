@@ -5,6 +5,7 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
+import argparse
 import shutil
 import textwrap
 from dataclasses import dataclass, field
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
 
 _MIN_WIDTH: Final = 50
 _MAX_WIDTH: Final = 100
-_MAX_TERM_WIDTH: Final = 22
 
 
 @dataclass(frozen=True)
@@ -31,6 +31,8 @@ class Help:
         epilog: The text below the options, in the same form as the description.
         steps: The summary of each step. A key may have the step's arguments after its name.
         words: The other words that the subcommand accepts, such as the names of checks.
+        takes_nodes: Whether it accepts the names of nodes, after one of the words if it has any.
+        parser: The parser that formats the help, for a subcommand that has one of its own.
     """
 
     usage: str
@@ -39,6 +41,26 @@ class Help:
     epilog: str = ""
     steps: Mapping[str, str] = field(default_factory=dict)
     words: Sequence[str] = ()
+    takes_nodes: bool = False
+    parser: argparse.ArgumentParser | None = None
+
+    @classmethod
+    def from_parser(cls, parser: argparse.ArgumentParser, step: str | None = None) -> Help:
+        """Return the help of a parser, or of its subparser for the step."""
+        options = {}
+        steps = {}
+        # argparse has no public way to list a parser's arguments.
+        for action in parser._actions:
+            if isinstance(action, argparse._SubParsersAction):
+                if step:
+                    return cls.from_parser(action.choices[step])
+                steps = {choice.dest: choice.help or "" for choice in action._get_subactions()}
+            elif action.option_strings:
+                value = {} if action.nargs == 0 else {"metavar": action.metavar}
+                options[action.option_strings[-1]] = {"help": action.help, **value}
+            elif action.choices:
+                steps = dict.fromkeys(action.choices, "")
+        return cls("", "", options, steps=steps, parser=parser)
 
     @property
     def step_names(self) -> list[str]:
@@ -47,12 +69,14 @@ class Help:
 
     def format(self) -> str:
         """Return the text of `--help`, wrapped to the terminal."""
+        if self.parser:
+            return self.parser.format_help().rstrip()
         options = {
             f"{name} {settings.get('metavar', '')}".strip(): settings["help"]
             for name, settings in self.options.items()
         }
         sections = [
-            wrap(f"{COMMAND_NAME} {self.usage}", "usage: "),
+            wrap(self.usage, f"usage: {COMMAND_NAME} "),
             wrap_paragraphs(self.description),
             list(format_table(self.steps.items())),
             ["options:", *format_table(options.items())] if options else [],
@@ -71,7 +95,10 @@ def wrap(text: str, prefix: str = "") -> list[str]:
     """Return the lines of a paragraph, with the prefix before the first and the others below it.
 
     A no-break space keeps two words on one line, and is printed as an ordinary space.
+    A command is never broken, so that it can be copied.
     """
+    if text.startswith(f"{COMMAND_NAME} "):
+        return [prefix + text]
     lines = textwrap.wrap(
         text,
         get_text_width(),
@@ -92,10 +119,10 @@ def wrap_paragraphs(text: str) -> list[str]:
     return lines
 
 
-def format_table(rows: Iterable[tuple[str, str]]) -> Iterator[str]:
+def format_table(rows: Iterable[tuple[str, str]], max_term_width: int = 22) -> Iterator[str]:
     """Yield the lines of a list of terms with their descriptions. A long term has its own line."""
     rows = list(rows)
-    width = min(_MAX_TERM_WIDTH, max((len(term) for term, _ in rows), default=0))
+    width = min(max_term_width, max((len(term) for term, _ in rows), default=0))
     for term, description in rows:
         if len(term) > width:
             yield f"  {term}"

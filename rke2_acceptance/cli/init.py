@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
-from rke2_acceptance.cli.usage import UsageError, wants_help
+from rke2_acceptance.cli.arguments import select_options, split_positional
+from rke2_acceptance.cli.help import Help
+from rke2_acceptance.cli.mistakes import suggest_target
+from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import quote_argument
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
@@ -24,11 +26,14 @@ _PRINT_OPTION: Final = {
 }
 
 
+def describe(_step: str | None) -> Help:
+    """Return the help of the command."""
+    options = select_options("--ssh", "--ssh-config", *SUDO_OPTIONS, "--lab", "--lab-inventory")
+    return Help("init --ssh HOST [OPTIONS] [FILE]", _DESCRIPTION, options | _PRINT_OPTION)
+
+
 def main(arguments: list[str]) -> int:
     """Write the inventory, and return the exit status."""
-    if wants_help(arguments):
-        shown = select_options("--ssh", "--ssh-config", *SUDO_OPTIONS, "--lab", "--lab-inventory")
-        return print_help("init --ssh HOST [OPTIONS] [FILE]", _DESCRIPTION, shown | _PRINT_OPTION)
     if "--print-schema" in arguments:
         from rke2_acceptance.inventory.schema.json_schema import format_json_schema
 
@@ -36,6 +41,9 @@ def main(arguments: list[str]) -> int:
         return 0
     files, options = split_positional(arguments)
     if not any(option.partition("=")[0] == "--ssh" for option in options):
+        hosts = [word for word in files if not word.endswith((".yaml", ".yml"))]
+        if hosts and (question := suggest_target("init", hosts[0])):
+            raise UsageError(f"init needs a server to log in to.{question}")
         raise UsageError(f"init needs a server to log in to: {COMMAND_NAME} init --ssh HOST [FILE]")
     if files[1:]:
         raise UsageError(f"init writes one file, but {quote_argument(files[1])} names a second")

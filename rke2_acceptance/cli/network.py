@@ -9,6 +9,7 @@ from typing import Final
 
 from rke2_acceptance.cli.arguments import select_options, split_positional
 from rke2_acceptance.cli.help import Help
+from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.inventory.run_kinds import list_shared_options
@@ -39,6 +40,7 @@ def main(arguments: list[str]) -> int:
         return 0
     if words := split_positional(arguments)[0]:
         raise UsageError(
-            f"network tests all nodes and takes only options, not {quote_argument(words[0])}"
+            f"network tests all nodes and takes only options, not {quote_argument(words[0])}."
+            + suggest_target("network", words[0])
         )
     return launcher.main(["-m", "network", *add_prefixes(arguments)])

@@ -5,10 +5,13 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
-from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
-from rke2_acceptance.cli.usage import UsageError, wants_help
+from rke2_acceptance.cli.arguments import select_options, split_positional
+from rke2_acceptance.cli.help import Help
+from rke2_acceptance.cli.mistakes import suggest_target
+from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import find_similar, quote_argument
 from rke2_acceptance.rolls.events import MAINTENANCE_KINDS
@@ -41,19 +44,22 @@ Exit status: 0 go on; 1 do not go on; 2 interrupted; 3 the log cannot be written
 
 def upgrade(arguments: list[str]) -> int:
     """Run a step of an upgrade, and return the exit status."""
-    return _run("upgrade", arguments)
+    return launcher.main(to_pytest_arguments("upgrade", arguments))
 
 
 def maintenance(arguments: list[str]) -> int:
     """Run a step of maintenance, and return the exit status."""
-    return _run("maintenance", arguments)
+    return launcher.main(to_pytest_arguments("maintenance", arguments))
 
 
-def _run(command: str, arguments: list[str]) -> int:
-    """Print the help or run the step, and return the exit status."""
-    if wants_help(arguments):
-        return _print_help(command, next((word for word in arguments if word in ACTIONS), None))
-    return launcher.main(to_pytest_arguments(command, arguments))
+def describe_upgrade(step: str | None) -> Help:
+    """Return the help of `upgrade` or of one of its steps."""
+    return _describe("upgrade", step)
+
+
+def describe_maintenance(step: str | None) -> Help:
+    """Return the help of `maintenance` or of one of its steps."""
+    return _describe("maintenance", step)
 
 
 def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
@@ -86,13 +92,23 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
     if (command, action) == ("maintenance", "before") and names and not has_kind:
         options.append(f"--kind={names.pop(0)}")
     if names and action not in list_actions_of_option("--node"):
-        raise UsageError(f"`{command} {action}` takes only options, not {quote_argument(names[0])}")
+        question = ""
+        if action == "check":
+            is_version = re.match(r"v?1\.\d+\.\d+(?![.\d])", names[0])
+            question = (
+                " Name the version with --to."
+                if is_version
+                else suggest_target("upgrade check", names[0])
+            )
+        raise UsageError(
+            f"`{command} {action}` takes only options, not {quote_argument(names[0])}.{question}"
+        )
     nodes = [f"--node={name}" for name in names]
     return ["-m", f"{command}_{action}", *add_prefixes([*nodes, *options])]
 
 
-def _print_help(command: str, action: str | None) -> int:
-    """Print the help of one step or of all steps, and return the exit status 0."""
+def _describe(command: str, action: str | None) -> Help:
+    """Return the help of one step or of all steps."""
     arguments = _ARGUMENTS | {"before": _BEFORE_ARGUMENTS[command]}
     steps = {name: f"{name} {arguments.get(name, '')}".strip() for name in ACTIONS}
     offered = [name for name in ACTIONS if name != "check" or command == "upgrade"]
@@ -106,7 +122,7 @@ def _print_help(command: str, action: str | None) -> int:
         for name in ROLL_OPTIONS
         if name not in hidden and set(actions) & set(list_actions_of_option(name))
     ]
-    discovery = ("--ssh", "--ssh-config", "--fail-on") if action == "check" else ()
+    discovery = ("--ssh", "--ssh-config", "--fail-on", "--format") if action == "check" else ()
     sudo = ("--ask-sudo-password", "--sudo-password-file") if action else ()
     options = select_options(*names, *discovery, *sudo, *_COMMON_OPTIONS)
     if "watch" in actions:
@@ -115,7 +131,13 @@ def _print_help(command: str, action: str | None) -> int:
             "help": "watch: the person who lets the suite release nodes to a Plan",
         }
         options["--window"] = {"metavar": "4h", "help": "watch: how long the authorization lasts"}
-    rows = (f"  {steps[name]:<24}{ACTIONS[name]}" for name in actions)
-    description = "\n".join([_INTRODUCTIONS[command], "", *rows, "", _EXIT_STATUS])
-    usage = f"{command} {steps[action] if action else 'STEP'} [OPTIONS]"
-    return print_help(usage, description, options)
+    takes_kind = (command, action) == ("maintenance", "before")
+    return Help(
+        f"{command} {steps[action] if action else 'STEP'} [OPTIONS]",
+        _INTRODUCTIONS[command],
+        options,
+        epilog=_EXIT_STATUS,
+        steps={steps[name]: ACTIONS[name] for name in actions},
+        words=list(MAINTENANCE_KINDS) if takes_kind else [],
+        takes_nodes=takes_kind or action in {"next", "node"},
+    )

@@ -9,10 +9,12 @@ import argparse
 import os
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
-from rke2_acceptance.cli.selectors import find_gate, find_phase
-from rke2_acceptance.cli.usage import UsageError, wants_help
-from rke2_acceptance.gates import GATES, STEPS
+from rke2_acceptance.cli.arguments import select_options, split_positional
+from rke2_acceptance.cli.help import Help
+from rke2_acceptance.cli.mistakes import suggest_target
+from rke2_acceptance.cli.selectors import PHASES, PHASES_AND_GATES, find_gate, find_phase
+from rke2_acceptance.cli.usage import UsageError
+from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.text import find_similar, quote_argument
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
@@ -23,13 +25,13 @@ if TYPE_CHECKING:
 
 _TARGET_OPTIONS: Final = ("--inventory", "--lab")
 _SELECTION_HELP: Final = f"""\
-PHASE is one of {", ".join(phase.value.lower() for phase in STEPS)}, in the order in which they run.
+PHASE is one of {", ".join(PHASES)}, in the order in which they run.
 GATE is an id such as C.1; `{COMMAND_NAME} list gates` shows them. PATH holds custom checks."""
 _RUN_HELP: Final = f"""\
 Run gates of the bring-up runbook, and record their verdicts in the apply log.
 {_SELECTION_HELP}
 A drill runs only with --authorize. pytest's options, such as -v and -m, work too.
-Exit status: 0 go on; 1 a gate did not pass; 2 interrupted; 3 the log cannot be written;
+Exit status: 0 go on; 1 a gate did not pass; 2 interrupted; 3 the log cannot be written; \
 4 the run was refused."""
 _PLAN_HELP: Final = f"""\
 Print every command that `run` would send, and to which host. Nothing is contacted.
@@ -50,36 +52,26 @@ _ADOPT_OPTIONS: Final[dict[str, dict[str, Any]]] = {
 
 def run(arguments: list[str]) -> int:
     """Run the selected gates, and return the exit status."""
-    if wants_help(arguments):
-        drill_options = ("--authorize", "--scope", "--window")
-        options = ("--attest", "--operator", "--with-prerequisites", "--reports", "--scenario")
-        return _print_help("run [PHASE|GATE|PATH…]", _RUN_HELP, *drill_options, *options)
     return launcher.main(translate_selection(arguments))
 
 
 def plan(arguments: list[str]) -> int:
     """Print the plan of the selected gates, and return the exit status."""
-    if wants_help(arguments):
-        return _print_help("plan [PHASE|GATE…]", _PLAN_HELP)
     return launcher.main(["--plan", *translate_selection(arguments)])
 
 
 def ping(arguments: list[str]) -> int:
     """Test the connection to every host, and return the exit status."""
-    if wants_help(arguments):
-        return _print_help("ping", _PING_HELP, "--ssh", "--ssh-config", *SUDO_OPTIONS)
     if positional := split_positional(arguments)[0]:
         raise UsageError(
-            f"ping tests every host and takes only options, not {quote_argument(positional[0])}"
+            f"ping tests every host and takes only options, not {quote_argument(positional[0])}."
+            + suggest_target("ping", positional[0])
         )
     return launcher.main(["--ping", *arguments])
 
 
 def adopt(arguments: list[str]) -> int:
     """Adopt phases of a running cluster, and return the exit status."""
-    if wants_help(arguments):
-        options = (*_ADOPT_OPTIONS, "--adopt-details", "--attest", "--operator", "--reports")
-        return _print_help("adopt PHASES --by=NAME --record=WHERE", _ADOPT_HELP, *options)
     return launcher.main(translate_adoption(arguments))
 
 
@@ -154,10 +146,33 @@ def _require_path(word: str) -> str:
     )
 
 
-def _print_help(usage: str, description: str, *option_names: str) -> int:
-    """Print a subcommand's help with the named options, and return the exit status 0."""
-    options = {
-        name: _ADOPT_OPTIONS.get(name) or select_options(name)[name]
-        for name in (*_TARGET_OPTIONS, *option_names)
-    }
-    return print_help(f"{usage} [OPTIONS]", description, options)
+def describe_run(_step: str | None) -> Help:
+    """Return the help of `run`."""
+    options = select_options(
+        *_TARGET_OPTIONS,
+        *("--authorize", "--scope", "--window"),
+        *("--attest", "--operator", "--with-prerequisites", "--reports", "--scenario"),
+    )
+    return Help("run [PHASE|GATE|PATH…] [OPTIONS]", _RUN_HELP, options, words=PHASES_AND_GATES)
+
+
+def describe_plan(_step: str | None) -> Help:
+    """Return the help of `plan`."""
+    options = select_options(*_TARGET_OPTIONS)
+    return Help("plan [PHASE|GATE…] [OPTIONS]", _PLAN_HELP, options, words=PHASES_AND_GATES)
+
+
+def describe_ping(_step: str | None) -> Help:
+    """Return the help of `ping`."""
+    options = select_options(*_TARGET_OPTIONS, "--ssh", "--ssh-config", *SUDO_OPTIONS)
+    return Help("ping [OPTIONS]", _PING_HELP, options)
+
+
+def describe_adopt(_step: str | None) -> Help:
+    """Return the help of `adopt`."""
+    options = _ADOPT_OPTIONS | select_options(
+        *_TARGET_OPTIONS, "--adopt-details", "--attest", "--operator", "--reports"
+    )
+    return Help(
+        "adopt PHASES --by=NAME --record=WHERE [OPTIONS]", _ADOPT_HELP, options, words=PHASES
+    )

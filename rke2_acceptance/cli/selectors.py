@@ -5,12 +5,15 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.gates import GATES, STEPS, Gate
 
 if TYPE_CHECKING:
     from rke2_acceptance.procedure.gate import Step
+
+PHASES: Final = tuple(phase.value.lower() for phase in STEPS)
+PHASES_AND_GATES: Final = (*PHASES, *(gate.id for gate in GATES))
 
 
 def find_gate(word: str) -> Gate | None:

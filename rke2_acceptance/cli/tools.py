@@ -8,6 +8,27 @@ from __future__ import annotations
 import runpy
 import sys
 
+from rke2_acceptance.cli.help import Help
+
+
+def describe_log(step: str | None) -> Help:
+    """Return the help of `log` or of one of its commands."""
+    from rke2_acceptance.report.command import build_parser
+
+    return Help.from_parser(build_parser(), step)
+
+
+def describe_status(_step: str | None) -> Help:
+    """Return the help of `status`."""
+    return describe_log("status")
+
+
+def describe_lab(_step: str | None) -> Help:
+    """Return the help of `lab`."""
+    from rke2_acceptance.lab.arguments import build_parser
+
+    return Help.from_parser(build_parser())
+
 
 def log(arguments: list[str]) -> int:
     """Run one of the apply log's commands, and return its exit status."""

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.cli.help import Help, format_table, wrap
+from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.run_kinds import load_function
 from rke2_acceptance.inventory.text import find_similar, quote_argument
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
-
-    from rke2_acceptance.cli.help import Help
 
 
 class UsageError(Exception):
@@ -33,7 +33,7 @@ class Subcommand(NamedTuple):
 
     function: str
     summary: str
-    describe: str = ""
+    describe: str
 
     def get_help(self, arguments: Sequence[str] = ()) -> Help:
         """Return the help of the step that the arguments name, or else of the whole subcommand."""
@@ -44,27 +44,76 @@ class Subcommand(NamedTuple):
 
 
 SUBCOMMANDS: Final = {
-    "health": Subcommand("cli.health:main", "check a running cluster without changing it"),
+    "health": Subcommand(
+        "cli.health:main", "check a running cluster without changing it", "cli.health:describe"
+    ),
     "network": Subcommand(
         "cli.network:main", "test the pod network with a pod on each node", "cli.network:describe"
     ),
-    "init": Subcommand("cli.init:main", "discover a running cluster and write its inventory"),
-    "run": Subcommand("cli.runbook:run", "run gates of the bring-up runbook, or custom checks"),
-    "plan": Subcommand("cli.runbook:plan", "print the commands that `run` would send; send none"),
-    "ping": Subcommand("cli.runbook:ping", "test the SSH connection to every host"),
-    "adopt": Subcommand("cli.runbook:adopt", "record phases that were applied before this log"),
-    "upgrade": Subcommand("cli.rolls:upgrade", "gate an upgrade of RKE2 node by node"),
-    "maintenance": Subcommand("cli.rolls:maintenance", "gate restarts, rotations and rebuilds"),
-    "status": Subcommand("cli.tools:status", "show what has passed, what is open and what is next"),
-    "list": Subcommand("cli.catalog:list_items", "list the gates and the health checks"),
-    "explain": Subcommand("cli.catalog:explain", "describe a finding, a health check or a gate"),
-    "examples": Subcommand("cli.examples:main", "list or print the playbook, inventories and more"),
-    "log": Subcommand("cli.tools:log", "show, verify or render the apply log"),
-    "lab": Subcommand("cli.tools:lab", "start the simulated cluster, or list its faults"),
+    "init": Subcommand(
+        "cli.init:main", "discover a running cluster and write its inventory", "cli.init:describe"
+    ),
+    "run": Subcommand(
+        "cli.runbook:run",
+        "run gates of the bring-up runbook, or custom checks",
+        "cli.runbook:describe_run",
+    ),
+    "plan": Subcommand(
+        "cli.runbook:plan",
+        "print the commands that `run` would send; send none",
+        "cli.runbook:describe_plan",
+    ),
+    "ping": Subcommand(
+        "cli.runbook:ping", "test the SSH connection to every host", "cli.runbook:describe_ping"
+    ),
+    "adopt": Subcommand(
+        "cli.runbook:adopt",
+        "record phases that were applied before this log",
+        "cli.runbook:describe_adopt",
+    ),
+    "upgrade": Subcommand(
+        "cli.rolls:upgrade", "gate an upgrade of RKE2 node by node", "cli.rolls:describe_upgrade"
+    ),
+    "maintenance": Subcommand(
+        "cli.rolls:maintenance",
+        "gate restarts, rotations and rebuilds",
+        "cli.rolls:describe_maintenance",
+    ),
+    "status": Subcommand(
+        "cli.tools:status",
+        "show what has passed, what is open and what is next",
+        "cli.tools:describe_status",
+    ),
+    "list": Subcommand(
+        "cli.catalog:list_items",
+        "list the gates and the health checks",
+        "cli.catalog:describe_list",
+    ),
+    "explain": Subcommand(
+        "cli.catalog:explain",
+        "describe a finding, a health check or a gate",
+        "cli.catalog:describe_explain",
+    ),
+    "examples": Subcommand(
+        "cli.examples:main",
+        "list or print the playbook, inventories and more",
+        "cli.examples:describe",
+    ),
+    "log": Subcommand(
+        "cli.tools:log", "show, verify or render the apply log", "cli.tools:describe_log"
+    ),
+    "lab": Subcommand(
+        "cli.tools:lab", "start the simulated cluster, or list its faults", "cli.tools:describe_lab"
+    ),
+}
+GLOBAL_OPTIONS: Final = {
+    "-h, --help": "show this help, or that of the command before it",
+    "--version": "print the version",
+    "--completion SHELL": "print the tab completion script for bash or zsh",
 }
 _LOG_COMMANDS: Final = ("show", "dod", "verify", "render")
 _EXAMPLES: Final = (
-    ("health --lab --lab-inventory=load-balancer", "try a simulated cluster"),
+    ("health --lab --lab-inventory=load-balancer", "try it out"),
     ("health --ssh my-server", "check a real cluster"),
     ("explain H6.no-copy", "see what a finding means"),
     ("network --ssh my-server", "test the pod network"),
@@ -88,14 +137,14 @@ def format_overview() -> str:
             "Check an RKE2 cluster, say whether the next step is safe, and record why.",
             "",
             "commands:",
-            *(f"  {name:<13}{command.summary}" for name, command in SUBCOMMANDS.items()),
+            *format_table((name, command.summary) for name, command in SUBCOMMANDS.items()),
             "",
             "options:",
-            f"  -h, --help  show this help; `{COMMAND_NAME} COMMAND --help` shows a command's",
-            "  --version   print the version",
+            *format_table(GLOBAL_OPTIONS.items()),
             "",
             "examples:",
-            *(f"  {COMMAND_NAME} {example:<44}# {purpose}" for example, purpose in _EXAMPLES),
+            *(f"  {COMMAND_NAME} {example:<30}  # {purpose}" for example, purpose in _EXAMPLES),
+            f'  eval "$({COMMAND_NAME} --completion bash)"     # for your ~/.bashrc',
             "",
             "Without a command, the arguments go to pytest, as in `-m health`.",
         ]
@@ -109,6 +158,7 @@ def format_unknown_command(word: str) -> str:
 
     commands = {name: name for name in SUBCOMMANDS} | {"version": "--version", "help": "--help"}
     commands |= {name: f"log {name}" for name in _LOG_COMMANDS} | {"check": "health"}
+    commands["completion"] = "--completion bash"
     if gate := find_gate(word):
         suggestion = f"run {gate.id}"
     elif phase := find_phase(word):
@@ -117,8 +167,10 @@ def format_unknown_command(word: str) -> str:
         suggestion = f"health {check.name}"
     else:
         suggestion = commands.get(find_similar(word, commands) or "", "")
-    advice = f"Did you mean `{COMMAND_NAME} {suggestion}`?\n" if suggestion else ""
-    return (
-        f"{quote_argument(word)} is neither a command nor an existing path.\n{advice}"
-        f"The commands are {', '.join(SUBCOMMANDS)}; see `{COMMAND_NAME} --help`."
-    )
+    problem = f"{quote_argument(word)} is neither a command nor an existing path."
+    if suggestion:
+        return f"{problem} Did you mean `{COMMAND_NAME} {suggestion}`?"
+    if not word.isalpha() and (question := suggest_target("health", word)):
+        return problem + question
+    names = f"The commands are {', '.join(SUBCOMMANDS)}; see `{COMMAND_NAME} --help`."
+    return "\n".join([problem, *wrap(names)])

@@ -1,6 +1,5 @@
 """Run the embedded lab, write its inventory, or list the faults that it can simulate."""
 
-import argparse
 import asyncio
 import json
 import logging
@@ -12,13 +11,14 @@ import textwrap
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 from rke2_acceptance.inventory.examples import find_lab_inventory, find_scenario
-from rke2_acceptance.inventory.installation import COMMAND, get_reports_directory
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count, quote_argument
+from rke2_acceptance.lab.arguments import USAGE_EXIT_CODE, build_parser
 from rke2_acceptance.lab.components.rolls.registry import CONTROL_LINES
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.layout import Machine
@@ -29,22 +29,13 @@ from rke2_acceptance.lab.ssh.client_files import SSH_CONFIG_FILE
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeProgress, NodeStatus, Roll
 
-USAGE_EXIT_CODE = 4
 _CONTROL_TIMEOUT_SECONDS = 20.0
 _CLOSED_SOCKET_WARNING = "socket.send() raised exception."
 
 
-class _ArgumentParser(argparse.ArgumentParser):
-    """An argument parser that exits with the suite's status for usage errors."""
-
-    def error(self, message: str) -> NoReturn:
-        """Print the usage error on one line and exit with the usage exit code."""
-        self.exit(USAGE_EXIT_CODE, f"lab: {message}\n")
-
-
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the requested subcommand and return the exit status."""
-    parser = _build_parser()
+    parser = build_parser()
     options = parser.parse_args(arguments)
     if options.command == "faults":
         return _print_faults(options.word or "")
@@ -93,45 +84,9 @@ def _print_faults(word: str) -> int:
         if entries:
             print(f"[{group}] {format_count(len(entries), 'fault')}", *entries, "", sep="\n")
     if not word:
-        print(textwrap.fill(index, 100))
+        print(textwrap.fill(index, 80))
         print(f"To list one group, add its name, as in `{COMMAND.lab} faults etcd`.")
     return 0
-
-
-def _build_parser() -> argparse.ArgumentParser:
-    """Build the parser for the lab's command-line arguments."""
-    parser = _ArgumentParser(prog=COMMAND.lab, description=__doc__)
-    parser.add_argument(
-        "command",
-        nargs="?",
-        choices=("run", "serve", "describe", "faults"),
-        default="run",
-        help="run: run the lab in the foreground; serve: run it as a child process of pytest; "
-        "describe: write its inventory without starting it; faults: list the available faults",
-    )
-    parser.add_argument("word", nargs="?", help="for faults: a group, or part of a fault's name")
-    parser.add_argument(
-        "--reports", default=get_reports_directory(), help="reports directory (default: reports)"
-    )
-    parser.add_argument(
-        "--scenario",
-        action="append",
-        default=[],
-        help="a scenario file, or an example's name; repeatable",
-    )
-    parser.add_argument("--rtt", default="0ms", help="round-trip time to add, as in 10ms")
-    shape = parser.add_mutually_exclusive_group()
-    shape.add_argument("--nodes", type=int, help="total number of nodes (default: 6)")
-    shape.add_argument(
-        "--lab-inventory", metavar="PATH", help="simulate this inventory file or example"
-    )
-    parser.add_argument("--phase", help="last runbook phase to apply: 0 b c f6 e d d2 w f g")
-    parser.add_argument(
-        "--control",
-        action="store_true",
-        help="read control messages from stdin (serve always does)",
-    )
-    return parser
 
 
 def _send_to_parent(**message: object) -> None:

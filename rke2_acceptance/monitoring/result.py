@@ -16,6 +16,7 @@ from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import Finding as CheckFinding
 from rke2_acceptance.queries.findings import Level as FindingLevel
 from rke2_acceptance.report.explanations import explain_finding
+from rke2_acceptance.report.findings import get_record_findings
 from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.report.left_out import LeftOut, list_left_out
 
@@ -98,16 +99,20 @@ def build_result(
     report: str | None = None,
     notes: Sequence[str] = (),
     left_out: Mapping[str, str] | None = None,
+    are_gates: bool = False,
 ) -> Result:
     """Return the result for the selected checks and their redacted records, if they have one.
 
-    `left_out` has the reason for each check that does not apply to the cluster.
+    `left_out` has the reason for each check that does not apply to the cluster. With `are_gates`,
+    the checks are gates of a roll.
     """
+    list_findings = _list_gate_findings if are_gates else _list_findings
+    reasons = left_out or {}
     checks = []
     all_findings: list[CheckFinding] = []
     check_of_code: dict[str, str] = {}
     for key, record in selected.items():
-        findings = _list_findings(key, record) if record else []
+        findings = list_findings(key, record) if record else []
         all_findings += findings
         check_of_code |= {finding.code: key for finding in findings}
         checks.append(_build_check(key, record, findings))
@@ -129,7 +134,9 @@ def build_result(
             for finding in (*problem.findings, *problem.symptoms)
         ],
         notes=list(notes),
-        left_out=list_left_out(left_out or {}, filter(None, selected.values())),
+        left_out=[LeftOut(key, key, "", reason) for key, reason in reasons.items()]
+        if are_gates
+        else list_left_out(reasons, filter(None, selected.values())),
     )
 
 
@@ -146,6 +153,21 @@ def _list_findings(key: str, record: GateRecord) -> list[CheckFinding]:
     else:
         return findings
     return [CheckFinding(record.summary, code=f"{key}.{level.lower()}", level=level), *findings]
+
+
+def _list_gate_findings(key: str, record: GateRecord) -> list[CheckFinding]:
+    """Return the findings and the warnings of a gate. Their code is made of its key."""
+    findings = [
+        CheckFinding(str(warning), code=f"{key}.warn", level=FindingLevel.WARN)
+        for warning in list_or_empty(record.facts.get("remarks"))
+    ]
+    if not record.verdict.satisfies_dependents:
+        level = FindingLevel.FAIL if record.verdict is Verdict.FAIL else FindingLevel.UNKNOWN
+        findings += (
+            finding.copy_with(code=f"{key}.{level.lower()}", level=level)
+            for finding in get_record_findings(record)
+        )
+    return findings
 
 
 def _build_check(key: str, record: GateRecord | None, findings: list[CheckFinding]) -> Check:

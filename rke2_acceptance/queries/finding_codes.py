@@ -8,6 +8,8 @@ class FindingCode(StrEnum):
 
     SKIPPED = "skipped"
     """The test skipped itself, so it has no result for the cluster."""
+    INTERRUPTED = "interrupted"
+    """The run was ended before the gate had a verdict, so there is nothing to repair."""
     NO_RESTORE = "no-restore"
     """The gate checks the state after a restore, and the log has no restore."""
     PREREQUISITE = "prerequisite"

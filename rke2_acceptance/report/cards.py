@@ -282,8 +282,9 @@ def _build_follow_up(
     first = []
     if log.undo_tracker.running_drills:
         first = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
-    elif is_command and not (needs_attestation or has_steps):
-        first = [advice.REPAIR_FIRST]
+    elif is_command and not (needs_attestation or has_steps or advice.was_interrupted(records[0])):
+        is_failure = records[0].verdict is Verdict.FAIL
+        first = [advice.REPAIR_FIRST if is_failure else advice.REPAIR_IF_LASTING]
     return {"first": first, "re-run" if is_command else "next": [step]}
 
 

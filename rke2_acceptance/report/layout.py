@@ -69,7 +69,7 @@ def wrap_text(
 
 def _find_trailing_suite_command(text: str) -> re.Match[str] | None:
     """Return the match for a command of this suite that ends a sentence, if there is one."""
-    return re.search(rf"(?<= ){re.escape(COMMAND.gates)} -[^`]*$", text)
+    return re.search(rf"(?<= ){re.escape(COMMAND.gates)} (?:-|run )[^`]*$", text)
 
 
 def _split_if_too_long(part: str, max_width: int) -> list[str]:

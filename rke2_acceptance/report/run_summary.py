@@ -133,7 +133,9 @@ def build_run_cards(
     if run.not_due and not (records or abort_reason or missed):
         cards.append(_build_nothing_measured_card(list(run.not_due), log))
     elif abort_reason or missed or not (records or roll_run):
-        reasons = [abort_reason, missed and f"{format_count(missed, 'gate')} not reached"]
+        has_gates = roll_run or not records or _list_phases(record.key for record in records)
+        noun = "gate" if has_gates else "check"
+        reasons = [abort_reason, missed and f"{format_count(missed, noun)} not reached"]
         cards.append(
             Card(
                 CardStatus.INCOMPLETE,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
@@ -18,12 +18,16 @@ from rke2_acceptance.discovery.discover import (
 )
 from rke2_acceptance.discovery.hosts import AgentLoginError, ApiUnavailableError
 from rke2_acceptance.health.causes import API_CAUSE
+from rke2_acceptance.inventory.installation import UNDISCOVERED_SUFFIX
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.commands.init import print_problems, run_init_command
 from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.health import settings
+from rke2_acceptance.session.health.selection import resolve_checks
+from rke2_acceptance.session.health.waiting import get_wait_budget
 from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
@@ -36,6 +40,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.transport.remote_client import RemoteClient
 
+_NEVER_RETRIED: Final = frozenset({FindingCode.UNKNOWN_HOST_KEY, FindingCode.LOGIN_REFUSED})
+
 
 def discover(config: pytest.Config) -> Cluster:
     """Return the cluster of the server that `--ssh` names, and keep the client for the run.
@@ -43,18 +49,55 @@ def discover(config: pytest.Config) -> Cluster:
     If discovery fails, every check of the returned cluster is UNKNOWN, so that the run still has a
     log, metrics and a notification.
     """
-    option, reports = config.option, Path(config.option.reports)
+    option = config.option
     if option.write_inventory and (
         obstacle := storage.find_obstacle(Path(option.write_inventory).expanduser())
     ):
         raise pytest.UsageError(obstacle)
+    if option.rke2_wait is not None:
+        # A mistake must not be reported only after the wait.
+        settings.require_valid_health_options(config)
+        resolve_checks([*(option.rke2_check or ()), *(option.rke2_skip_check or ())])
     config.hook.rke2_phase_starting(config=config, phase="checks")
-    seed = build_seed(option.ssh, invocation.get_ssh_config(config), rehearsal=option.lab)
     live = LiveLine()
-    client = config.stash[CLIENT] = create_client(seed, live)
+    client = config.stash[CLIENT] = create_client(_build_seed(config), live)
     config.add_cleanup(client.close)
     if option.lab:
         _require_lab_node(option.ssh, client)
+    budget = get_wait_budget(config)
+    try:
+        cluster = _discover_once(config)
+        while cluster.discovery_errors and budget.remaining:
+            problem = Finding(cluster.discovery_errors[0])
+            if problem.code in _NEVER_RETRIED:
+                budget.cancel()
+                break
+            budget.pause(live, problem.headline)
+            client.clear_cache()
+            cluster = _discover_once(config)
+    finally:
+        live.clear()
+    return cluster
+
+
+def discover_again(config: pytest.Config) -> Cluster:
+    """Return the run's cluster with the nodes that it has now. Its name and its log stay."""
+    config.stash[CLUSTER] = replace(_discover_once(config), name=config.stash[CLUSTER].name)
+    return config.stash[CLUSTER]
+
+
+def _build_seed(config: pytest.Config) -> Cluster:
+    """Return the cluster that consists of the host that `--ssh` names."""
+    option = config.option
+    return build_seed(option.ssh, invocation.get_ssh_config(config), rehearsal=option.lab)
+
+
+def _discover_once(config: pytest.Config) -> Cluster:
+    """Return the cluster, or what stands for it if discovery fails, and hand it to the client."""
+    option = config.option
+    reports = Path(option.reports)
+    client = config.stash[CLIENT]
+    seed = _build_seed(config)
     try:
         discovery = discover_cluster(seed, client)
     except InconclusiveError as error:
@@ -64,8 +107,6 @@ def discover(config: pytest.Config) -> Cluster:
             cluster = replace(discovery.cluster, name=storage.get_cluster_name(discovery, reports))
         else:
             cluster = storage.remember(discovery, reports, option.forget)
-    finally:
-        live.clear()
     client.extend(cluster)
     client.pop_evidence()
     return cluster
@@ -90,7 +131,7 @@ def _build_undiscovered_cluster(
     because that is when the checks of etcd, disks and certificates matter most.
     """
     earlier = storage.recall(seed, Path(config.option.reports))
-    name = f"{seed.name}-undiscovered"
+    name = seed.name + UNDISCOVERED_SUFFIX
     reason = Finding(str(error))
     reason = Finding(reason, cause=reason.cause or "discovery failed")
     checks_health = settings.selects_health(config) and settings.runs_checks(config)
@@ -104,6 +145,9 @@ def _build_undiscovered_cluster(
             partial = describe_login_server(seed, config.stash[CLIENT])
             scope = "only this server was checked, because the other nodes are not known"
             return _mark_api_down(replace(partial, name=name), reason, scope)
+    if not earlier and reason.code == FindingCode.SSH_UNREACHABLE:
+        spelling = "check the spelling of --ssh, because no earlier run has reached this host"
+        reason = reason.copy_with(hint=Diagnose(f"{spelling}\n{reason.hint}"))
     cluster = earlier or replace(seed, name=name)
     nodes = tuple(replace(node, unreachable_reason=reason) for node in cluster.nodes)
     return replace(cluster, nodes=nodes, discovery_errors=(reason,))

@@ -45,7 +45,7 @@ from rke2_acceptance.transport.streaming import stream_command, wait_for_queue_i
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
     from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster
@@ -136,11 +136,7 @@ class RemoteClient:
         """
         missing = [request for request in dict.fromkeys(requests) if request not in self._cache]
         if missing:
-            destination, *others = dict.fromkeys(map(_get_destination, missing))
-            if not self.quiet:
-                self.bastion.show_progress(
-                    f"querying {destination}" + (f" and {len(others)} more" if others else "")
-                )
+            self._show_destinations(list(dict.fromkeys(map(_get_destination, missing))))
             self._cache.update(self._send_in_parallel(missing))
         results = {request: self._cache[request] for request in requests}
         for request, result in results.items():
@@ -188,7 +184,7 @@ class RemoteClient:
             _bundle_commands([adapted[request] for request in commands]): commands
             for commands in commands_by_host.values()
         }
-        self._cache.update(self._send_in_parallel([*unbundled, *bundles]))
+        self._cache.update(self._send_in_parallel([*unbundled, *bundles], show_progress=True))
         for bundle, parts in bundles.items():
             results = _split_bundle_result(self._cache.pop(bundle), [adapted[p] for p in parts])
             self._cache |= {part: results[adapted[part]] for part in parts if results}
@@ -347,7 +343,15 @@ class RemoteClient:
         """Close every connection."""
         self.bastion.close()
 
-    def _send_in_parallel(self, requests: Sequence[Request]) -> Iterator[tuple[Request, Result]]:
+    def _show_destinations(self, names: Collection[str]) -> None:
+        """Show the hosts whose answers are awaited."""
+        if not self.quiet:
+            more = f" and {len(names) - 1} more" if len(names) > 1 else ""
+            self.bastion.show_progress(f"querying {next(iter(names))}{more}")
+
+    def _send_in_parallel(
+        self, requests: Sequence[Request], *, show_progress: bool = False
+    ) -> Iterator[tuple[Request, Result]]:
         """Send the requests from a pool of threads, and yield each with its result."""
         self.bastion.load_credentials()
         results: queue.SimpleQueue[tuple[Request, Result | Exception]] = queue.SimpleQueue()
@@ -373,7 +377,17 @@ class RemoteClient:
             for _ in requests[:_MAX_THREADS]:
                 # An executor is avoided because its threads would block the interpreter's exit.
                 threading.Thread(target=work, name="send-request", daemon=True).start()
-            outcomes = [wait_for_queue_item(results) for _ in requests]
+            outcomes = []
+            unanswered = {host: len(sent) for host, sent in by_host.items()}
+            while unanswered:
+                if show_progress and results.empty():
+                    self._show_destinations(unanswered)
+                request, outcome = wait_for_queue_item(results)
+                outcomes.append((request, outcome))
+                host = _get_destination(request)
+                unanswered[host] -= 1
+                if not unanswered[host]:
+                    del unanswered[host]
         except BaseException:
             waiting.clear()
             self.bastion.interrupt()

@@ -51,5 +51,5 @@ def test_the_log_is_chosen_like_the_cluster_of_a_run(tmp_path, monkeypatch, opti
     for name in {"another", "lab", CLUSTER.name, expected}:
         (tmp_path / name).mkdir()
         (tmp_path / name / LOG_FILE).touch()
-    parsed = command._build_parser().parse_args(["status", f"--reports={tmp_path}", *options])
-    assert command._find_cluster_directory(parsed) == tmp_path / expected
+    parsed = command.build_parser().parse_args(["status", f"--reports={tmp_path}", *options])
+    assert command._find_cluster_directories(parsed) == [tmp_path / expected]

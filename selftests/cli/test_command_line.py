@@ -2,35 +2,12 @@
 
 import json
 import shlex
-import sys
 
 import pytest
 
-from rke2_acceptance import cli
 from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.health_checks import CHECKS
-from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.session.commands import launcher
-
-
-@pytest.fixture
-def command(monkeypatch, tmp_path, capsys):
-    """Return a function that runs a command line: its status, its output and pytest's arguments."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(type(COMMAND), "use_installed_command", lambda _: None)
-
-    def run(line):
-        calls = []
-        monkeypatch.setattr(launcher, "main", lambda arguments: calls.append(arguments) or 0)
-        monkeypatch.setattr(sys, "argv", ["rke2-acceptance", *shlex.split(line)])
-        try:
-            status = cli.main()
-        except SystemExit as error:
-            status = error.code
-        return status, "".join(capsys.readouterr()), calls[0] if calls else None
-
-    return run
 
 
 @pytest.mark.parametrize("line", ["--help", "-h", "help", "--lab --help"])
@@ -62,6 +39,11 @@ def test_each_subcommand_has_a_short_help(command, name):
         ("run -m destructive --authorize=Ana", "-m destructive --authorize=Ana"),
         ("run tests/phase_c", "tests/phase_c"),
         ("plan f6 --inventory e", "--plan -m gate_f6 --inventory e"),
+        ("upgrade --lba node a", "-m upgrade_node --rke2-node=a --lba"),
+        ("--lab ping", "--ping --lab"),
+        ("upgrade node -vvv a", "-m upgrade_node --rke2-node=a -vvv"),
+        ("upgrade -rA node --no-header a", "-m upgrade_node --rke2-node=a -rA --no-header"),
+        ("run -xk e --color no -l c", "-m gate_c -xk e --color no -l"),
         ("ping --lab", "--ping --lab"),
         ("adopt b,c --by Ana --record 'ticket: 7' --lab", "'--adopt=b,c=Ana: ticket: 7' --lab"),
         ("adopt f6 --by=Ana --not-done='no time'", "'--adopt=f6=not done: Ana, no time'"),
@@ -104,6 +86,20 @@ def test_a_directory_with_tests_wins_over_a_subcommand(command, tmp_path, name):
         ("adopt b --by", "expected one argument"),
         ("adopt b --by=A:B --record=x", "name only"),
         ("explain etcd-qouta", "Did you mean etcd-quota?"),
+        ("health server-1", "`rke2-acceptance health --ssh server-1`?"),
+        ("health -vvv root@192.0.2.1", "health --ssh root@192.0.2.1`?"),
+        ("health cluster.yaml", "health --inventory cluster.yaml`?"),
+        ("network server-1", "network --ssh server-1`?"),
+        ("ping server-1", "ping --ssh server-1`?"),
+        ("init server-1", "init --ssh server-1`?"),
+        ("upgrade check server-1", "upgrade check --ssh server-1`?"),
+        ("upgrade check v1.36.4+rke2r1", "with --to"),
+        ("server-1.example", "health --ssh server-1.example`?"),
+        ("health -ssh server-1", "Did you mean --ssh?"),
+        ("health -o json", "Did you mean --format=json?"),
+        ("explain H1 --inventroy=a", "Did you mean --inventory?"),
+        ("completion bash", "--completion bash`?"),
+        ("--completion fish", "bash or zsh"),
         ("explain", "needs an id"),
         ("list everything", "`gates`, `checks`, `network` or a phase"),
     ],
@@ -112,6 +108,25 @@ def test_mistakes_are_refused_with_advice(command, line, expected):
     status, output, arguments = command(line)
     assert (status, arguments) == (4, None)
     assert expected in output
+
+
+def test_a_repeated_option_warns_unless_it_is_repeatable(command):
+    assert "only `b` is used" in command("health --ssh a --ssh=b")[1]
+    assert "--to was given more than once" in command("upgrade before --to=1 --to=2")[1]
+    assert command("health --ssh a --ssh a --check=H1 --check=H2")[1] == ""
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *(f"{name} --help" for name in ("", *SUBCOMMANDS, "upgrade before", "maintenance watch")),
+        *("list", "examples", "explain H6.no-copy H7 C.5 c node.etcd network"),
+    ],
+)
+def test_text_fits_into_80_columns(command, monkeypatch, line):
+    monkeypatch.setenv("COLUMNS", "80")
+    status, output, _ = command(line)
+    assert (status, [row for row in output.splitlines() if len(row) > 80]) == (0, [])
 
 
 def test_a_mistyped_word_is_printed_safely(command):

@@ -108,7 +108,7 @@ def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path,
         ("--check=etcd-qouta", "Did you mean etcd-quota?"),
         ("--fail-on=never", "expected failure or warning"),
         ("--reports=pyproject.toml", "cannot be created"),
-        (f"--webhook=http://127.0.0.1/{SECRET}", "unrecognized arguments: --webhook;"),
+        (f"--webhook=http://127.0.0.1/{SECRET}", "--webhook. Did you mean --webhook-file?"),
     ],
 )
 def test_a_refused_run_prints_json_updates_the_metrics_and_notifies(tmp_path, hook, option, reason):

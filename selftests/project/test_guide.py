@@ -19,7 +19,7 @@ from rke2_acceptance.components.preconditions.proxmox import require_inaccessibl
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.attestations import Attestation
 from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.lab.__main__ import _build_parser as build_lab_parser
+from rke2_acceptance.lab.arguments import build_parser as build_lab_parser
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
 from rke2_acceptance.report.command import EXIT_NO_LOG
 from rke2_acceptance.report.command import main as applylog

@@ -39,7 +39,7 @@ BELOW = {
     "rolls.checks": ["health", "network"],
     "session": ["rolls.checks", "discovery", "monitoring", "compat"],
     "api": ["session"],
-    "cli": ["session"],
+    "cli": ["session", "lab"],
     "lab": ["rolls"],
     "machines": ["inventory"],
     "fixtures": ["session", "compat.adapters"],

@@ -222,7 +222,7 @@ def test_missing_log_or_ambiguous_cluster_is_a_clear_error(tmp_path, capsys):
     for name in ("one", "two"):
         Ledger.open(tmp_path, name).append(LineKind.RUN_START)
 
-    code, _, err = run(capsys, "status", reports)
+    code, _, err = run(capsys, "show", reports)
     assert (code, err) == (2, "which cluster? --cluster=NAME, one of: one, two\n")
     assert run(capsys, "status", reports, "--cluster=two")[0] == 0
 
@@ -268,7 +268,7 @@ def test_control_characters_in_names_are_escaped(tmp_path, capsys):
         (tmp_path / name).mkdir()
         (tmp_path / name / "apply-log.jsonl").touch()
     results = [
-        run(capsys, "status", f"--reports={tmp_path}"),
+        run(capsys, "show", f"--reports={tmp_path}"),
         run(capsys, "status", f"--reports={tmp_path}", "--cluster=x\x07y"),
         run(capsys, "status", f"--reports={tmp_path}/\x1b[31m"),
     ]

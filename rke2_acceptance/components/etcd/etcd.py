@@ -228,7 +228,7 @@ def check_etcd_voters_where_applied(
         for name in sorted(previously_applied.difference(applied.names, unreachable))
     ]
     if (first := cluster.first_control_plane.name) not in required.union(unreachable):
-        hint = Diagnose("see where the playbook failed")
+        hint = Diagnose("find out why RKE2 was not installed there")
         findings.append(Finding("RKE2 is not applied", where=first, hint=hint))
     findings += _check_membership(membership, cluster, required, required.union(unreachable))
     return combine_findings(

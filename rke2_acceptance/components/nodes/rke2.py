@@ -80,7 +80,7 @@ class AppliedServers:
             return (
                 Finding(
                     "RKE2 is not applied on any server",
-                    hint=Diagnose("see where the playbook failed"),
+                    hint=Diagnose("find out why RKE2 was not installed"),
                 ),
             )
         findings = [

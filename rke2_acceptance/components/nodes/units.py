@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 def check_unit_running(unit: Unit, host: str) -> Findings:
     """Return a finding unless the unit's states are exactly loaded, active and running."""
     if unit.load == "not-found":
-        hint = Diagnose("see where the playbook failed")
+        hint = Diagnose("find out why it was not installed, or who removed it")
         return (PermanentFinding(f"{unit.name} is not installed", where=host, hint=hint),)
     if (unit.load, unit.active, unit.sub) == ("loaded", "active", "running"):
         return ()

@@ -86,7 +86,7 @@ def check_quorum_not_lost(roll: RollContext) -> Query[Findings]:
         details=_describe_snapshot(roll),
         hint=(
             "change no further node\n"
-            "stop the playbook and any system-upgrade-controller Plans, in Git too\n"
+            "stop whatever changes the nodes, including upgrade Plans, in Git too\n"
             "try to start or reconnect the missing members; if a majority works, restore nothing\n"
             "otherwise, escalate to whoever may decide on a restore"
         ),

@@ -12,6 +12,8 @@ from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.loader import InventoryError
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.findings import Finding, get_hint_label
+from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.state import CLIENT, CLUSTER
 
@@ -31,7 +33,12 @@ def run_init_command(config: pytest.Config) -> bool:
         print_problems(config, cluster.discovery_errors)
         _print_line(config, f"{path} was not written.")
         return False
-    cluster, problems = storage.verify_nodes(cluster, client)
+    live = LiveLine()
+    client.bastion.show_progress = live.show_progress
+    try:
+        cluster, problems = storage.verify_nodes(cluster, client)
+    finally:
+        live.clear()
     print_problems(config, filter(None, (cluster.endpoint_error, *problems.values())))
     try:
         storage.write_inventory(cluster, problems, path)
@@ -40,7 +47,8 @@ def run_init_command(config: pytest.Config) -> bool:
             _print_line(config, line)
         return False
     note_inventory(Path(config.option.reports) / cluster.name, path)
-    _print_line(config, f"Wrote {path}: {_describe(cluster)}.")
+    for line in wrap_text("", f"Wrote {path}: {_describe(cluster)}."):
+        _print_line(config, line)
     if problems:
         count = format_count(len(problems), "node")
         _print_line(config, f"{count} could not be verified; see the comments in the file.")

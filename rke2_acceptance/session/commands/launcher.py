@@ -5,12 +5,31 @@ PYTEST_DONT_REWRITE: the command imports it before pytest starts.
 
 from __future__ import annotations
 
+import re
 import sys
+from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING, Final
 
 import pytest
+from _pytest.config import get_config
 
+from rke2_acceptance.inventory.argument_errors import RejectedArgumentsError
 from rke2_acceptance.inventory.installation import SUITE_DIR
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+_PLUGIN_FLAGS: Final = ("--self-contained-html", "--sudo")
+"""The flags of the pytest plugins that the suite depends on."""
+
+
+@cache
+def load_pytest_options() -> dict[str, bool]:
+    """Return whether each of pytest's own options is a flag."""
+    actions = get_config()._parser.optparser._actions
+    options = {name: action.nargs == 0 for action in actions for name in action.option_strings}
+    return options | dict.fromkeys(_PLUGIN_FLAGS, True)
 
 
 def main(arguments: list[str]) -> int:
@@ -23,6 +42,17 @@ def main(arguments: list[str]) -> int:
         "--override-ini=pythonpath=",
     ]
     return pytest.main([*suite_options, *arguments], plugins=[sys.modules[__name__]])
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_parse() -> Generator[None, pytest.Config, pytest.Config]:
+    """Leave argparse's errors to the command, which knows the options of its subcommands."""
+    try:
+        return (yield)
+    except pytest.UsageError as error:
+        if match := re.match(r"usage: .*?: error: ([^\n]*)", str(error), re.DOTALL):
+            raise RejectedArgumentsError(match[1]) from None
+        raise
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:

@@ -27,7 +27,7 @@ def pytest_load_initial_conftests(
         early_config.known_args_namespace.file_or_dir = paths
     yield
     args[:] = add_prefixes(args, parser._opt2dest)
-    if {word.partition("=")[0] for word in args} & set(add_prefixes(HEALTH_OPTIONS)):
+    if {word.partition("=")[0] for word in args} & set(add_prefixes([*HEALTH_OPTIONS, "--json"])):
         # pytest would refuse them before the error could reach the metrics and the webhook.
         unknown = [word for word in parser.parse_known_and_unknown_args(args)[1] if word[:1] == "-"]
         early_config.stash[settings.UNKNOWN_OPTIONS] = unknown
@@ -50,16 +50,18 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
 
 def _monitor_health(config: pytest.Config) -> Generator[None, int, int]:
     """Monitor a health run. Any health option implies `-m health`."""
-    health_options = settings.list_given_options(config)
-    if health_options and not config.option.markexpr:
+    if settings.list_given_options(config) and not config.option.markexpr:
         config.option.markexpr = "health"
+    settings.unify_json_options(config)
+    health_options = settings.list_given_options(config)
+    if not (settings.runs_checks(config) and settings.list_accepted_options(config)):
+        # Such a run has no result that could carry the refusal.
+        settings.require_valid_health_options(config)
+        return (yield)
     notifies = settings.has_webhook(config) and settings.selects_health(config)
     if hasattr(config, "workerinput") or not (
         health_options or (notifies and invocation.is_suite_run(config))
     ):
-        return (yield)
-    if not settings.runs_checks(config):
-        settings.require_valid_health_options(config)
         return (yield)
     from rke2_acceptance.session.health.monitor import Monitor
 

@@ -31,7 +31,7 @@ from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.output.run_summary import redact_record
-from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, RUN, SIGNAL_HANDLER
+from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, ROLL_REQUEST, RUN, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -83,7 +83,7 @@ class Monitor:
         self._publisher = Publisher(reports, to_single_line(inventory))
         self._kinds = list_selected_kinds(self._option.markexpr)
         # The metrics and the webhook are health's: another run must not resolve its findings.
-        self._is_health = settings.selects_health(config) or not self._kinds
+        self._is_health = settings.selects_health(config)
         self._publisher.metrics_file = Path(metrics).expanduser().absolute() if metrics else None
 
     def wrap_session(self) -> Generator[None, int, int]:
@@ -219,11 +219,8 @@ class Monitor:
         elif not error and SIGNAL_HANDLER in stash and stash[SIGNAL_HANDLER].received_signal:
             error = f"interrupted by {stash[SIGNAL_HANDLER].received_signal}"
         elif not error and run is None:
-            error = (
-                "no health check was run"
-                if self._is_health
-                else f"{self._kinds[0].title} was not run"
-            )
+            subject = self._kinds[0].title if self._kinds else "the check"
+            error = "no health check was run" if self._is_health else f"{subject} was not run"
         records = {record.key: redact_record(record) for record in run.records} if run else {}
         notes = dict.fromkeys([*(run.notes if run else ()), *stash.get(REPORT_ERRORS, ())])
         report = getattr(self._option, "htmlpath", None) if run else None
@@ -234,6 +231,7 @@ class Monitor:
             started=self._started,
             error=to_single_line(redact(error)) if error else None,
             run=run.ledger.run if run else None,
+            are_gates=ROLL_REQUEST in stash,
             left_out=stash.get(settings.LEFT_OUT_CHECKS, {}),
             report=report if report and Path(report).is_file() else None,
             notes=[to_single_line(redact(note)) for note in notes],

@@ -9,14 +9,22 @@ from typing import Final
 
 import pytest
 
-from rke2_acceptance.inventory.run_kinds import list_shared_options
+from rke2_acceptance.inventory.argument_errors import explain_unknown_arguments
+from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.run_kinds import RUN_KINDS, list_shared_options
 from rke2_acceptance.session.arguments import invocation
-from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.options import (
+    ALL_OPTIONS,
+    HEALTH_OPTIONS,
+    OPTION_CHOICES,
+    add_prefixes,
+)
+from rke2_acceptance.session.rolls.options import parse_marker
 
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
 LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()
 """The reason why each selected check that does not apply to the cluster was left out, by id."""
-_CHOICES: Final = {"fail-on": ("failure", "warning"), "format": ("text", "json")}
+_ROLL_STEP_OPTIONS: Final = {"upgrade_check": ("--format", "--fail-on")}
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,5})([smh]?)")
 _SECONDS_PER_UNIT: Final = {"": 1, "s": 1, "m": 60, "h": 3600}
 _SCHEDULED_DEADLINE: Final = "10m"
@@ -31,6 +39,28 @@ def list_given_options(config: pytest.Config) -> list[str]:
 def selects_health(config: pytest.Config) -> bool:
     """Return whether `-m` asks for the health checks."""
     return re.search(r"(?<!not )\bhealth\b", config.option.markexpr) is not None
+
+
+def list_accepted_options(config: pytest.Config) -> list[str]:
+    """Return the health options that apply to what `-m` selects."""
+    if selects_health(config):
+        return list(HEALTH_OPTIONS)
+    markexpr = config.option.markexpr
+    return [*list_shared_options(markexpr), *_ROLL_STEP_OPTIONS.get(markexpr.strip(), ())]
+
+
+def unify_json_options(config: pytest.Config) -> None:
+    """Make `--json` and `--format=json` the same, wherever one of them applies."""
+    option = config.option
+    if option.rke2_json and option.rke2_format not in {None, "json"}:
+        raise pytest.UsageError("--json and --format ask for different output: choose one")
+    step = parse_marker(option.markexpr)
+    if step and step[1] == "status" and option.rke2_format in OPTION_CHOICES["--format"]:
+        option.rke2_json = option.rke2_format == "json" or None
+        option.rke2_format = None
+    elif option.rke2_json and "--format" in list_accepted_options(config):
+        option.rke2_format = "json"
+        option.rke2_json = None
 
 
 def runs_checks(config: pytest.Config) -> bool:
@@ -50,7 +80,12 @@ def has_webhook(config: pytest.Config) -> bool:
 def get_deadline(config: pytest.Config) -> int | None:
     """Return the deadline in seconds, or None if there is no valid one."""
     default = _SCHEDULED_DEADLINE if config.option.rke2_scheduled else ""
-    match = _DURATION.fullmatch(config.option.rke2_deadline or default)
+    return parse_duration(config.option.rke2_deadline or default)
+
+
+def parse_duration(text: str) -> int | None:
+    """Return the seconds in a duration such as `90s` or `10m`, or None if the text is not one."""
+    match = _DURATION.fullmatch(text)
     return int(match[1]) * _SECONDS_PER_UNIT[match[2]] if match else None
 
 
@@ -58,27 +93,42 @@ def require_valid_health_options(config: pytest.Config) -> None:
     """Raise a `UsageError` for the first option that is wrong."""
     option = config.option
     if unknown := config.stash.get(UNKNOWN_OPTIONS, None):
-        # Their values are left out, because one may be the webhook's URL.
-        names = " ".join(word.partition("=")[0] for word in unknown)
-        raise pytest.UsageError(f"unrecognized arguments: {names}; see --help")
-    for name, allowed in _CHOICES.items():
-        if (value := config.getoption(f"--rke2-{name}")) not in {None, *allowed}:
-            raise pytest.UsageError(f"--{name}={value}: expected {' or '.join(allowed)}")
-    if option.rke2_deadline is not None and not _DURATION.fullmatch(option.rke2_deadline):
-        raise pytest.UsageError(
-            f"--deadline={option.rke2_deadline}: expected a duration such as 90s or 10m"
-        )
+        raise pytest.UsageError(explain_unknown_arguments(unknown, ALL_OPTIONS, COMMAND.gates))
+    for name, allowed in OPTION_CHOICES.items():
+        if (value := config.getoption(*add_prefixes([name]))) not in {None, *allowed}:
+            raise pytest.UsageError(f"{name}={value}: expected {' or '.join(allowed)}")
+    _require_valid_durations(config)
     if option.rke2_prometheus == "":
         raise pytest.UsageError("--prometheus= names no file: is a variable unset?")
     if "://" in (option.rke2_webhook_file or ""):
         raise pytest.UsageError(
             "--webhook-file takes a file that holds the URL: other users can read a command line"
         )
-    shared = list_shared_options(option.markexpr)
-    health_options = [name for name in list_given_options(config) if name not in shared]
-    if health_options and not selects_health(config):
-        raise pytest.UsageError(
-            f"{health_options[0]} applies to health checks only: use it with -m health"
-        )
+    for name in list_given_options(config):
+        if name not in list_accepted_options(config):
+            raise pytest.UsageError(f"{name} applies only to {_list_commands_with(name)}")
     if option.authorize and (option.rke2_scheduled or option.rke2_deadline):
         raise pytest.UsageError("--authorize: a drill cannot be scheduled or have a deadline")
+
+
+def _require_valid_durations(config: pytest.Config) -> None:
+    """Raise a `UsageError` if `--wait` or `--deadline` is malformed, or if they conflict."""
+    option = config.option
+    for name, text in (("--deadline", option.rke2_deadline), ("--wait", option.rke2_wait)):
+        if text is not None and parse_duration(text) is None:
+            raise pytest.UsageError(f"{name}={text}: expected a duration such as 90s or 10m")
+    wait = parse_duration(option.rke2_wait or "")
+    deadline = get_deadline(config)
+    if wait and deadline and wait >= deadline:
+        raise pytest.UsageError(
+            f"--wait={option.rke2_wait} leaves no time for a result before the deadline of "
+            f"{deadline} s: give a longer --deadline"
+        )
+
+
+def _list_commands_with(option: str) -> str:
+    """Return the commands that take a health option, as text."""
+    markers = ["health"]
+    markers += (marker for kind in RUN_KINDS if option in kind.options for marker in kind.markers)
+    markers += (marker for marker, names in _ROLL_STEP_OPTIONS.items() if option in names)
+    return ", ".join(f"`{marker.replace('_', ' ')}`" for marker in markers)

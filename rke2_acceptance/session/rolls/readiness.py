@@ -12,6 +12,7 @@ from rke2_acceptance.report.rolls import format_roll_title
 from rke2_acceptance.rolls.checks.target import describe_versions
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.rolls import procedure, steps
 
 if TYPE_CHECKING:
@@ -70,6 +71,7 @@ def run_check(runner: RollRunner, draft: Roll) -> bool:
     has_versions = runner.run_check(
         "check.versions", "The running versions are known", "", lambda: _show(runner, context)
     )
+    runner.config.stash[LEFT_OUT_CHECKS] = expanded.left_out
     runner.screen.print_left_out(expanded.left_out)
     failures = runner.run_gates(expanded.tasks, context)
     return is_free and has_versions and not failures

@@ -1,0 +1,59 @@
+"""Recognizes common mistakes on the command line that argparse would accept or misread.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cli.arguments import list_option_values
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import quote_argument
+from rke2_acceptance.session.arguments.options import ALL_OPTIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+_HOST: Final = re.compile(r"(ssh://)?(\w[\w.-]{0,31}@)?\w[\w.:-]{0,99}", re.ASCII)
+_INVENTORY: Final = re.compile(r"[\w~./ -]{1,200}\.ya?ml")
+
+
+def suggest_target(command: str, word: str) -> str:
+    """Return a question with the command for a word that looks like a host or an inventory.
+
+    The result starts with a space, and is empty for any other word.
+    """
+    if _INVENTORY.fullmatch(word):
+        return f" Did you mean `{COMMAND_NAME} {command} --inventory {shlex.quote(word)}`?"
+    if _HOST.fullmatch(word) and ".py" not in word:
+        return f" Did you mean `{COMMAND_NAME} {command} --ssh {word}`?"
+    return ""
+
+
+def list_misread_options(arguments: list[str]) -> Iterator[str]:
+    """Yield an error for each option that pytest would take for one of its own short options."""
+    for argument, following in pairwise([*arguments, ""]):
+        name = argument.partition("=")[0]
+        if f"-{name}" in ALL_OPTIONS:
+            yield f"{name} needs two dashes. Did you mean -{name}?"
+        elif argument in {"-ojson", "-o=json"} or (argument, following) == ("-o", "json"):
+            yield "-o does not choose the output. Did you mean --format=json?"
+
+
+def list_overridden_options(arguments: list[str]) -> Iterator[str]:
+    """Yield a warning for each option that takes one value, but was given different ones."""
+    for name, settings in ALL_OPTIONS.items():
+        values = [] if "action" in settings else list_option_values(arguments, name)
+        if len(set(values)) < 2:
+            continue
+        if name == "--ssh":
+            yield (
+                f"--ssh was given more than once, so only {quote_argument(values[-1])} is used.\n"
+                "One server is enough, because the other nodes are discovered through it."
+            )
+        else:
+            yield f"{name} was given more than once, so only its last value is used."

@@ -1,0 +1,96 @@
+"""Summarizes the logs of several clusters, for `status` without a cluster."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.state.drills import find_running_drills
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.log_state import LogReader, LogState
+from rke2_acceptance.inventory.installation import UNDISCOVERED_SUFFIX
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report import layout
+from rke2_acceptance.report.advice import parse_target_options
+from rke2_acceptance.report.run_summary import build_status_cards
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+    from pathlib import Path
+
+
+def read_verified_log(folder: Path) -> LogState | None:
+    """Return the state of a cluster's log, or None if that is broken or cannot be read."""
+    try:
+        log = LogReader(folder, "").read_from_checkpoint()
+        if log is None:
+            log = LogState()
+            if anchors.verify_log(folder, on_line=log.add_line).problems:
+                return None
+        log.undo_tracker.running_drills = find_running_drills(folder)
+    except LedgerError:
+        return None
+    return log
+
+
+def is_failed_first_contact(folder: Path) -> bool:
+    """Return whether a log only records that `--ssh` found no cluster, as for a mistyped host.
+
+    If the host itself had a failure, its log counts until that host's cluster has one of its own.
+    """
+    if not folder.name.endswith(UNDISCOVERED_SUFFIX):
+        return False
+    log = read_verified_log(folder)
+    if log is None or not log.cluster.is_discovered:
+        return False
+    has_failure = any(record.verdict is Verdict.FAIL for record in log.checks.values())
+    successor = read_verified_log(folder.parent / folder.name.removesuffix(UNDISCOVERED_SUFFIX))
+    return not has_failure or _get_last_time(successor) > _get_last_time(log)
+
+
+def was_reached_through(folder: Path, host: str) -> bool:
+    """Return whether a run in the cluster's log named this host with `--ssh`."""
+    log = read_verified_log(folder)
+    return any(
+        f"--ssh={host}" in parse_target_options(str(line.fields.get("command", "")))
+        for line in (log.lines if log else ())
+        if line.kind is LineKind.RUN_START
+    )
+
+
+def format_overview(logs: Mapping[str, LogState | None]) -> Iterator[str]:
+    """Yield a table with each cluster's last run and its most urgent open problem."""
+    width = max(map(len, ["CLUSTER", *logs]))
+    yield f"{'CLUSTER':<{width}}  {'LAST RUN':<17}  STATE"
+    for name, log in logs.items():
+        last_time = _get_last_time(log)
+        when = f"{last_time[:16].replace('T', ' ')}Z" if last_time else "-"
+        state, headline = _describe_state(log)
+        yield f"{name:<{width}}  {when:<17}  {state}"
+        if headline:
+            yield layout.truncate_text(f"  {headline}", layout.get_terminal_width())
+
+
+def _get_last_time(log: LogState | None) -> str:
+    """Return the timestamp of the log's last line, or an empty string if there is none."""
+    return log.lines[-1].at if log and log.lines else ""
+
+
+def _describe_state(log: LogState | None) -> tuple[str, str]:
+    """Return a few words about a cluster, and the headline of its worst problem if it has one."""
+    if log is None:
+        return "log is broken", ""
+    if cards := build_status_cards(log, list_gate_statuses(log)):
+        more = f" and {len(cards) - 1} more" if cards[1:] else ""
+        return f"{cards[0].label}{more}", f"{cards[0].gate_names}  {cards[0].headline}".strip()
+    if log.rolls.find_open():
+        return "a roll is open", ""
+    for run in history.group_by_run(log.lines)[-1:]:
+        if run.start and not run.end:
+            return "last run not finished", ""
+        if run.end and run.end.fields.get("status"):
+            return "last run did not pass", ""
+    return "no open problem", ""

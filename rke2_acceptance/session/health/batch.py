@@ -1,0 +1,107 @@
+"""Sends the queries of a run's health checks together, and repeats that for `--wait`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.applylog.state.drills import find_running_drills
+from rke2_acceptance.health.boots import list_planned_reboots
+from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.health.registry import list_run_checks, run_health_check
+from rke2_acceptance.health.rolls import OpenRoll
+from rke2_acceptance.health.skipped import list_excused_nodes
+from rke2_acceptance.inventory.health_checks import find_check
+from rke2_acceptance.queries.findings import Level
+from rke2_acceptance.queries.polling import poll_until
+from rke2_acceptance.queries.prefetch import prefetch
+from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.session.health.waiting import get_wait_budget
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    import pytest
+
+    from rke2_acceptance.applylog.state.drills import RunningDrill
+    from rke2_acceptance.queries.findings import Finding, Wait
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.session.run import Run
+
+
+@dataclass(frozen=True, slots=True)
+class HealthBatch:
+    """The moment that the cached results describe, with the drills and the roll of that moment."""
+
+    run: Run
+    answered: datetime
+    running_drills: list[RunningDrill]
+    roll: Roll | None
+
+    def create_context(self, key: str, facts: dict[str, Any], wait: Wait) -> HealthContext:
+        """Return the context of a check, which has its history and records into `facts`."""
+        run = self.run
+        log = run.ledger.read()
+        previous = log.checks.get(key)
+        return HealthContext(
+            run.cluster,
+            run.client,
+            check=key,
+            now=self.answered,
+            facts=facts,
+            previous_facts=previous.facts if previous else {},
+            history=log.health.get(run.identity, key),
+            drill_count=log.health.count_drills(key),
+            reboots=list_planned_reboots(log.rolls),
+            running_drills=self.running_drills,
+            roll=self.roll,
+            skipped=list_excused_nodes(self.roll, run.cluster.limits, self.answered),
+            wait=wait,
+        )
+
+
+def collect_batch(run: Run, config: pytest.Config) -> HealthBatch:
+    """Return the batch that the checks judge: with `--wait`, the first healthy one or the last.
+
+    The earlier batches get no verdicts, so they reach neither the history nor the webhook.
+    """
+    budget = get_wait_budget(config)
+    fails_on_warning = config.option.rke2_fail_on == "warning"
+    batch = _send_batch(run)
+    while budget.remaining and (problem := _find_problem(batch, fails_on_warning=fails_on_warning)):
+        budget.pause(run.live, problem.headline)
+        run.client.clear_cache()
+        if run.cluster.discovered:
+            from rke2_acceptance.session.discovering import discover_again
+
+            run.cluster = discover_again(config)
+        batch = _send_batch(run)
+    if budget.pause_count:
+        run.add_note(budget.describe())
+    return batch
+
+
+def _send_batch(run: Run) -> HealthBatch:
+    """Fill the client's cache for all selected checks."""
+    keys = [key for _, _, key in run.selected]
+    answered = prefetch(run.client, list_run_checks(run.cluster, keys), include_secrets=True)
+    run.identify_cluster()
+    drills = find_running_drills(run.ledger.folder, run.ledger.run)
+    roll = OpenRoll(run.cluster, run.client).find()
+    run.client.pop_evidence()
+    # A bastion may still keep the roll of a cluster that has been rebuilt since.
+    is_current = roll is not None and run.identity in {None, roll.identity}
+    return HealthBatch(run, answered, drills, roll if is_current else None)
+
+
+def _find_problem(batch: HealthBatch, *, fails_on_warning: bool) -> Finding | None:
+    """Return the most urgent finding with which a built-in check would fail the run."""
+    findings = [
+        finding
+        for _, _, key in batch.run.selected
+        if find_check(key)
+        for finding in run_health_check(batch.create_context(key, {}, poll_until))
+        if fails_on_warning or finding.level is not Level.WARN
+    ]
+    batch.run.client.pop_evidence()
+    return next((problem.main for problem in group_by_cause(findings)), None)

@@ -12,6 +12,7 @@ from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.kube.events import NO_FREE_ADDRESS
 from rke2_acceptance.queries.kube.lists import get_latest_pod_warnings, get_nodes, get_pods
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ _ERRORS: Final = (
         needs_restart=True,
     ),
     _CniError(
-        r"no IP addresses available|range is full",
+        NO_FREE_ADDRESS.pattern,
         "the CNI has no free pod address",
         "Move pods to other nodes, and look for addresses that deleted pods still hold.",
     ),

@@ -4,6 +4,7 @@ They use only what both Docker's and Debian's busybox offer to a user without ca
 rules out ping and traceroute, which need a raw socket. Debian's build also has no `nc -u`, no UDP
 server, and no `wget -T`. So UDP is tested with nslookup against a closed port: it reports
 "Connection refused" only if the datagram arrived and the kernel's answer came back.
+A burst is also sent by nslookup, which spreads its retries evenly over its timeout.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from rke2_acceptance.network.probes import PORT, Kind, Probe
 from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
 WEB_ROOT: Final = "/www"
 _MTU_FILE: Final = "/sys/class/net/eth0/mtu"
@@ -35,10 +36,17 @@ _SOCKET_ERROR: Final = re.compile(
 )
 _BROKEN_RESPONSE: Final = re.compile(r"error getting response|closed prematurely|read error")
 _DNS_ERROR: Final = re.compile(r"NXDOMAIN|SERVFAIL|REFUSED|No answer")
-_COUNTER_LINES: Final = {
+_RECEIVED_COUNTERS: Final = {
     4: re.compile(r"^Udp: \d+ (\d{1,20}) ", re.MULTILINE),
     6: re.compile(r"^Udp6NoPorts\s+(\d{1,20})$", re.MULTILINE),
 }
+_SENT_COUNTERS: Final = {
+    4: re.compile(r"^Udp: \d+ \d+ \d+ (\d{1,20}) ", re.MULTILINE),
+    6: re.compile(r"^Udp6OutDatagrams\s+(\d{1,20})$", re.MULTILINE),
+}
+# Each flow has its own source port, so a burst is spread over the links of a bond.
+_BURST_FLOWS: Final = 8
+_DATAGRAMS_PER_FLOW: Final = 50
 # `timeout` ends its command with SIGTERM. The one of coreutils then exits with 124.
 _TIMEOUT_STATUSES: Final = (143, 124)
 
@@ -79,14 +87,14 @@ def build_probe_command(
     for probe in probes:
         command = _format_command(probe, question, math.ceil(timeout))
         endpoints.setdefault((probe.kind, command), {})[probe.endpoint] = None
-    loops = [
-        f'for a in {shlex.join(group)}; do (r=$({command} 2>&1); echo {kind} "$a" $? $r) & done'
-        for (kind, command), group in endpoints.items()
-    ]
+    loops = []
+    for (kind, command), group in endpoints.items():
+        words = shlex.join(list(group) * (_BURST_FLOWS if kind is Kind.BURST else 1))
+        loops.append(f'for a in {words}; do (r=$({command} 2>&1); echo {kind} "$a" $? $r) & done')
     counters = (
         f"echo mtu $(cat {_MTU_FILE})",
         "grep ^Udp: /proc/net/snmp",
-        "grep ^Udp6NoPorts /proc/net/snmp6",
+        "grep -E '^Udp6(NoPorts|OutDatagrams)' /proc/net/snmp6",
     )
     return "sh", "-c", "; ".join((*loops, "wait", *counters, "true"))
 
@@ -101,6 +109,9 @@ def _format_command(probe: Probe, question: DnsQuestion, seconds: int) -> str:
     }
     if probe.kind in paths:
         return f'timeout {seconds} {_WGET} "http://$a/{paths[probe.kind]}"'
+    if probe.kind is Kind.BURST:
+        options = f"-type=a -timeout=1 -retry={_DATAGRAMS_PER_FLOW}"
+        return f'nslookup {options} {shlex.quote(question.name)} "$a"'
     # nslookup always waits for its whole timeout after "Connection refused", so keep that short.
     seconds = math.ceil(seconds / 2) if probe.kind is Kind.UDP else seconds
     options = f"-type={question.record_type} -timeout={seconds} -retry=1"
@@ -116,12 +127,14 @@ class PodReport:
         errors: For each probe that ran, why it failed, or an empty string if it passed.
         unreadable: For each other probe, what the pod printed instead of a known result.
         datagrams: By IP version, how many datagrams for closed ports the pod has ever received.
+        sent: By IP version, how many datagrams the pod has ever sent.
         mtu: The MTU of the pod's interface, if the pod could read it.
     """
 
     errors: dict[Probe, str] = field(default_factory=dict)
     unreadable: dict[Probe, str] = field(default_factory=dict)
     datagrams: dict[int, int] = field(default_factory=dict)
+    sent: dict[int, int] = field(default_factory=dict)
     mtu: int | None = None
 
 
@@ -138,17 +151,22 @@ def parse_probe_output(text: str, probes: Sequence[Probe]) -> PodReport:
             report.unreadable[probe] = f"exit status {line['rc']}: {excerpt(line['text'])}"
         else:
             report.errors[probe] = error
-    for family, pattern in _COUNTER_LINES.items():
-        if counter := pattern.search(text):
-            report.datagrams[family] = int(counter[1])
+    report.datagrams = _read_counters(text, _RECEIVED_COUNTERS)
+    report.sent = _read_counters(text, _SENT_COUNTERS)
     if mtu := re.search(r"^mtu (\d{1,6})$", text, re.MULTILINE):
         report.mtu = int(mtu[1])
     return report
 
 
+def _read_counters(text: str, patterns: Mapping[int, re.Pattern[str]]) -> dict[int, int]:
+    """Return the value of a counter for each IP version that has it."""
+    matches = {family: pattern.search(text) for family, pattern in patterns.items()}
+    return {family: int(match[1]) for family, match in matches.items() if match}
+
+
 def _classify(kind: Kind, status: int, text: str) -> str | None:
     """Return an empty string for a pass, the error of a failure, or None for anything else."""
-    if kind is Kind.UDP:
+    if kind in {Kind.UDP, Kind.BURST}:
         return "" if "Connection refused" in text else _find_lookup_error(text)
     if kind in {Kind.DNS, Kind.RESOLVER}:
         return "" if re.search(r"Name: \S+ Address", text) else _find_lookup_error(text)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
@@ -9,8 +10,9 @@ import msgspec
 
 from rke2_acceptance.applylog.network import MATRIX, SUSPECTED
 from rke2_acceptance.components.pods.dns import get_kubernetes_service_name
+from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.network import ownership, pods, sampling, targets
+from rke2_acceptance.network import loss, obstacles, ownership, pods, sampling, targets
 from rke2_acceptance.network.busybox import DnsQuestion
 from rke2_acceptance.network.diagnosis import diagnose
 from rke2_acceptance.network.evidence import gather_evidence
@@ -59,17 +61,22 @@ def check_network(
     try:
         test.run()
     except InconclusiveError as error:
-        test.findings += [
-            Finding(
-                reason,
-                where=reason.where or "cluster",
-                code="network.unknown",
-                cause=reason.cause or "network.unknown",
-                level=Level.UNKNOWN,
-            )
+        # A webhook that refuses every pod gives the same finding for each.
+        test.findings += dict.fromkeys(
+            obstacles.describe_interruption(ctx.cluster, reason)
             for reason in split_into_findings(error)
-        ]
-    return sorted(test.findings, key=lambda finding: finding.rank)
+        )
+    findings = [_adapt_steps(ctx.cluster, finding) for finding in test.findings]
+    return sorted(findings, key=lambda finding: finding.rank)
+
+
+def _adapt_steps(cluster: Cluster, finding: Finding) -> Finding:
+    """Return the finding with commands that fit the paths and the login of their nodes."""
+    diagnose = tuple(adapt_advice(cluster, step) for step in finding.diagnose)
+    fix = tuple(adapt_advice(cluster, step) for step in finding.fix)
+    if (diagnose, fix) == (finding.diagnose, finding.fix):
+        return finding
+    return finding.copy_with(diagnose=diagnose, fix=fix)
 
 
 def list_candidates(
@@ -105,6 +112,7 @@ class _NetworkTest:
         nodes: The Linux nodes that take part or should.
         untested: The finding for each of them that has no working test pod.
         without_forwarding: The nodes that did not forward packets before their pods started.
+        registered: The Node objects of the nodes that get a pod.
     """
 
     ctx: Context
@@ -115,6 +123,8 @@ class _NetworkTest:
     untested: dict[str, Finding] = field(default_factory=dict)
     without_forwarding: list[str] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
+    registered: list[RegisteredNode] = field(default_factory=list)
+    started_at: float = field(default_factory=time.monotonic)
 
     @property
     def _objects(self) -> NetworkObjects:
@@ -138,7 +148,8 @@ class _NetworkTest:
             probe: result for probe, result in prober.results.items() if not is_self_test(probe)
         }
         if explanations := diagnose(results):
-            self.findings += build_findings(explanations, gather_evidence(prober, explanations))
+            evidence = gather_evidence(prober, explanations, self.registered)
+            self.findings += build_findings(explanations, evidence)
         self.findings += map(describe_restored_forwarding, self._list_restored_forwarding())
 
     def _list_restored_forwarding(self) -> list[str]:
@@ -169,6 +180,7 @@ class _NetworkTest:
             self.nodes.append(name)
             if node and node.is_ready:
                 ready.append(name)
+                self.registered.append(node)
                 continue
             self.untested[name] = Finding(
                 f"{name} was not tested, because it is {'not Ready' if node else 'not registered'}",
@@ -247,12 +259,29 @@ class _NetworkTest:
             pairs |= further
             prober.run(targets.list_path_probes(running, further, hosts))
         prober.fail_rejected_datagrams()
+        # Bursts come last, because they use up the ICMP answers that the UDP probes need.
+        loss.measure_loss(prober)
         self.findings += map(_describe_missing_login, sorted(running.keys() - hosts))
 
     def _is_down(self, node: str) -> bool:
         """Return whether the node is not Ready or is being changed."""
         is_not_ready = node in self.untested and self.untested[node].code == "network.node"
         return is_not_ready or node in self.exclude
+
+    def _find_stopped_pods(self, prober: Prober) -> None:
+        """Count the nodes whose pods have stopped during the test as untested."""
+        states = self._objects.pods.refresh(self.sandbox.namespace)
+        # A kubelet stops an expired pod some time before the pod's status says so.
+        is_overdue = time.monotonic() - self.started_at >= self.ctx.limits.trial_lives
+        interrupted = {probe.source for probe in prober.inconclusive}
+        for node, pod in prober.pods.items():
+            state = states.get(pod.target.pod)
+            if is_overdue and node in interrupted:
+                self.untested[node] = obstacles.describe_expired_pods(self.ctx.cluster, node)
+            elif not (state and state.healthy):
+                self.untested[node] = pods.describe_untested_pod(
+                    self.sandbox, node, state, "stopped"
+                )
 
     def _discard_unreliable_results(self, prober: Prober) -> None:
         """Discard the failures that the test's own pods or a replaced DNS pod have caused."""
@@ -267,13 +296,7 @@ class _NetworkTest:
         ]
         if not failed and not prober.inconclusive:
             return
-        states = self._objects.pods.refresh(self.sandbox.namespace)
-        for node, pod in prober.pods.items():
-            state = states.get(pod.target.pod)
-            if not (state and state.healthy):
-                self.untested[node] = pods.describe_untested_pod(
-                    self.sandbox, node, state, "stopped"
-                )
+        self._find_stopped_pods(prober)
         without_udp = set()
         for probe in targets.list_self_tests(prober.pods):
             reason = _explain_failed_self_test(prober, probe)

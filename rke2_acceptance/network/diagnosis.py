@@ -76,6 +76,12 @@ class Explanation:
         """Return the IP versions that are affected."""
         return sorted({probe.family for probe in self.probes})
 
+    @property
+    def is_tentative(self) -> bool:
+        """Return whether it is loss that only one probe suggests, and that no burst has counted."""
+        is_single_probe = len(self.probes) == 1 and self.probes[0].kind is not Kind.BURST
+        return self.symptom is Symptom.LOSS and is_single_probe
+
     def covers(self, source: str, target: str) -> bool:
         """Return whether it lies on the path. An empty target stands for any node."""
         if self.scope is Scope.EVERYWHERE:
@@ -139,7 +145,7 @@ def _explain_paths(statuses: Mapping[Probe, Status]) -> list[Explanation]:
         for probe, status in statuses.items()
         if status is Status.LOSSY and probe.kind in PATH_KINDS
     ]
-    return _add_loss(explanations, lossy)
+    return _add_loss(explanations, lossy, len(_list_ends(by_pair)))
 
 
 def _locate(
@@ -147,10 +153,13 @@ def _locate(
 ) -> Iterator[Explanation]:
     """Yield the fewest places that account for the broken paths: nodes, then groups, then pairs."""
     remaining = set(broken)
+    connected = _list_ends(working)
 
     def explain(scope: Scope, nodes: Collection[str], pairs: set[Pair]) -> Explanation:
         remaining.difference_update(pairs)
-        probes = tuple(probe for pair in sorted(pairs) for probe in broken[pair])
+        # The first path is inspected later, so its other end should be a node that works.
+        ordered = sorted(pairs, key=lambda pair: (connected.isdisjoint(pair), pair))
+        probes = tuple(probe for pair in ordered for probe in broken[pair])
         return _build_explanation(symptom, scope, nodes, probes)
 
     if not working and len(_list_ends(remaining)) > _MIN_PEERS_TO_BLAME:
@@ -210,21 +219,35 @@ def _find_most_common_end(pairs: Iterable[Pair]) -> str:
     return min(counts, key=lambda node: (-counts[node], node))
 
 
-def _add_loss(explanations: list[Explanation], lossy: Sequence[Probe]) -> list[Explanation]:
-    """Return the explanations with one for the lossy probes that they do not account for.
+def _add_loss(
+    explanations: list[Explanation], lossy: Sequence[Probe], node_count: int
+) -> list[Explanation]:
+    """Return the explanations with further ones for the lossy probes that they leave open.
 
     Under heavy loss, some probes fail every time by chance. They then count as loss too.
     """
     whole_nodes = [item for item in explanations if item.scope is not Scope.BETWEEN]
     probes = [probe for probe in lossy if not any(item.covers(*probe.pair) for item in whole_nodes)]
-    if not probes:
-        return explanations
-    pairs = {probe.pair for probe in probes}
-    centre = _find_most_common_end(pairs)
-    if not all(centre in pair for pair in pairs):
-        loss = _build_explanation(Symptom.LOSS, Scope.EVERYWHERE, _list_ends(pairs), probes)
-        return [*explanations, loss]
-    scope = Scope.NODE if len(_list_ends(pairs)) > _MIN_PEERS_TO_BLAME else Scope.BETWEEN
+    by_centre: dict[str, list[Probe]] = {}
+    remaining = probes
+    while remaining:
+        centre = _find_most_common_end({probe.pair for probe in remaining})
+        by_centre[centre] = [probe for probe in remaining if centre in probe.pair]
+        remaining = [probe for probe in remaining if centre not in probe.pair]
+    if len(by_centre) > 1 and len(by_centre) >= node_count / 2:
+        nodes = _list_ends(probe.pair for probe in probes)
+        return [*explanations, _build_explanation(Symptom.LOSS, Scope.EVERYWHERE, nodes, probes)]
+    for centre, group in by_centre.items():
+        explanations = _add_loss_at(centre, explanations, group)
+    return explanations
+
+
+def _add_loss_at(
+    centre: str, explanations: Sequence[Explanation], probes: list[Probe]
+) -> list[Explanation]:
+    """Return the explanations with one for lossy probes that all start or end at one node."""
+    ends = _list_ends(probe.pair for probe in probes)
+    scope = Scope.NODE if len(ends) > _MIN_PEERS_TO_BLAME else Scope.BETWEEN
     loss = _build_explanation(Symptom.LOSS, scope, [centre], probes)
     kept = []
     for explanation in explanations:
@@ -240,7 +263,10 @@ def _is_explained_by_path(probe: Probe, paths: Iterable[Explanation]) -> bool:
     """Return whether a broken path accounts for the failure of a probe of a Service or of DNS."""
     protocol = Symptom.UDP if probe.kind in UDP_KINDS else Symptom.TCP
     symptoms = {Symptom.BLOCKED, Symptom.LOSS, protocol}
-    return any(path.symptom in symptoms and path.covers(*probe.pair) for path in paths)
+    return any(
+        path.symptom in symptoms and not path.is_tentative and path.covers(*probe.pair)
+        for path in paths
+    )
 
 
 def _explain_services_and_dns(

@@ -14,6 +14,7 @@ from rke2_acceptance.network.diagnosis import Direction, Explanation, Scope, Sym
 from rke2_acceptance.network.evidence import Evidence, get_sample_pair, list_suspect_hosts
 from rke2_acceptance.network.hosts import FORWARDING_SETTINGS, Backend
 from rke2_acceptance.network.probes import Kind, Status
+from rke2_acceptance.network.tunnels import TunnelFault, find_tunnel_fault
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.model import Reference
 
@@ -33,14 +34,19 @@ _PROBE_NAMES: Final = {
     Kind.UDP: "UDP between pods",
     Kind.LARGE: "full-size packets",
     Kind.HOST: "TCP from a host to a pod",
+    Kind.BURST: "bursts of UDP",
     Kind.SERVICE: "a new Service",
     Kind.API: "the API's Service",
     Kind.DNS: "queries to a DNS pod",
     Kind.RESOLVER: "the pods' name server",
 }
 _FORWARDING_CAUSE: Final = f"{SUSPECTED}a sysctl file or a hardening tool turned it off"
-_FIND_SYSCTL_COMMAND: Final = "grep -rsE 'ip_forward|forwarding' /etc/sysctl.conf /etc/sysctl.d"
-_FIREWALL_COMMAND: Final = "sudo iptables-save -c | grep -E 'DROP|REJECT'"
+_FIND_SYSCTL_COMMAND: Final = (
+    "sudo grep -rsE 'ip_forward|forwarding' /etc/sysctl.conf /etc/sysctl.d"
+)
+# Neither program shows all the rules of the other, and a host may have only one of them.
+_LIST_RULES: Final = "sudo sh -c 'nft list ruleset; iptables-save -c'"
+_FIREWALL_COMMAND: Final = f"{_LIST_RULES} | grep -iE 'drop|reject'"
 
 
 @dataclass(slots=True)
@@ -93,18 +99,48 @@ def _build_finding(explanation: Explanation, evidence: Evidence) -> Finding:
     nodes = draft.nodes or sorted({*explanation.nodes, *explanation.others})
     headline = draft.headline + _format_families(explanation, evidence)
     observed = [*_summarize_probes(explanation, evidence), *draft.observed]
-    is_single_loss = explanation.symptom is Symptom.LOSS and len(explanation.probes) == 1
     finding = Finding(
         headline,
         where="cluster" if is_everywhere and not draft.nodes else ", ".join(nodes[:_MAX_NAMES]),
         code=f"network.{explanation.symptom}",
-        level=Level.WARN if is_single_loss else Level.FAIL,
+        level=Level.WARN if explanation.is_tentative else Level.FAIL,
         urgency=Urgency.CLUSTER_DOWN if is_everywhere else Urgency.DEGRADED,
         details=[*observed, *_describe_hosts(explanation, evidence), SUSPECTED + draft.suspected],
         diagnose=draft.diagnose,
         fix=[f"if that is confirmed, {draft.fix or _get_usual_fix(explanation.symptom)}"],
     )
+    if fault := find_tunnel_fault(explanation, evidence):
+        finding = _apply_tunnel_fault(finding, fault, explanation, evidence)
+        if not fault.may_be_intended:
+            return finding
     return _apply_policies(finding, explanation, evidence, observed)
+
+
+def _apply_tunnel_fault(
+    finding: Finding, fault: TunnelFault, explanation: Explanation, evidence: Evidence
+) -> Finding:
+    """Return a finding that leads with what was read from the nodes, instead of the symptom."""
+    suspected = fault.suspected
+    fix = list(fault.fix)
+    if fault.may_be_intended:
+        traffic = _format_traffic(_get_backend(explanation, evidence))
+        suspected += f"; if that address is intended, {traffic} is dropped on the way to it"
+    if explanation.scope is Scope.EVERYWHERE:
+        fix.append("check the other nodes for the same fault, because no path works")
+    return Finding(
+        fault.headline,
+        where=finding.where if explanation.scope is Scope.EVERYWHERE else fault.node,
+        code=finding.code,
+        urgency=finding.urgency,
+        details=[
+            fault.comparison,
+            finding.observed,
+            *_describe_hosts(explanation, evidence),
+            SUSPECTED + suspected,
+        ],
+        diagnose=fault.diagnose,
+        fix=fix,
+    )
 
 
 def _apply_policies(
@@ -302,8 +338,8 @@ def _describe_blocked(explanation: Explanation, evidence: Evidence) -> _Draft:
             f"{near} does not forward for its pods: check its FORWARD chain and sysctls"
         )
         draft.diagnose = [
-            f"on {near}: sudo iptables -nvL FORWARD",
-            f"on {near}: sysctl net.ipv4.ip_forward",
+            f"on {near}: {_FIREWALL_COMMAND}",
+            f"on {near}: sudo sysctl net.ipv4.ip_forward",
         ]
     elif evidence.host_answers.get((far, near)):
         draft.headline += ", although " + (
@@ -360,7 +396,7 @@ def _describe_protocol(explanation: Explanation, evidence: Evidence) -> _Draft:
         draft.suspected += ", or the ICMP answers on which this probe relies"
     if backend and backend.interface:
         draft.suspected += f", or checksum offload on {backend.interface} corrupts it"
-        draft.diagnose.append(f"on {node}: ethtool -k {backend.interface} | grep checksum")
+        draft.diagnose.append(f"on {node}: sudo ethtool -k {backend.interface} | grep checksum")
     return draft
 
 
@@ -418,7 +454,9 @@ def _describe_host(explanation: Explanation, evidence: Evidence) -> _Draft:
     )
     if backend and backend.interface:
         draft.suspected += f", or checksum offload on {backend.interface}"
-        draft.diagnose.append(f"on {sources[0]}: ethtool -k {backend.interface} | grep checksum")
+        draft.diagnose.append(
+            f"on {sources[0]}: sudo ethtool -k {backend.interface} | grep checksum"
+        )
     return draft
 
 
@@ -427,11 +465,15 @@ def _describe_loss(explanation: Explanation, evidence: Evidence) -> _Draft:
     results = [evidence.results[probe] for probe in explanation.probes]
     failures = sum(result.failure_count for result in results)
     attempts = sum(len(result.errors) for result in results)
+    observed = f"{failures} of the {attempts} attempts of these probes failed"
+    if sent := sum(result.sent for result in results):
+        lost = sum(result.lost for result in results)
+        observed = f"{lost} of {sent} datagrams did not arrive ({100 * lost / sent:.0f} %)"
     node = explanation.nodes[0]
     return _Draft(
         f"packets are lost {_format_path(explanation)}",
-        "an overloaded or faulty link, a busy node, or a full conntrack table",
-        [f"{failures} of the {attempts} attempts of these probes failed"],
+        "an overloaded or faulty link, a rate limit, or a full conntrack table",
+        [observed],
         [f"on {node}: ip -s link", f"on {node}: sudo dmesg | grep -i conntrack"],
     )
 
@@ -448,7 +490,7 @@ def _describe_services(explanation: Explanation, _evidence: Evidence) -> _Draft:
         ["the pod behind the Service answers when it is addressed directly"],
         [
             f"kubectl get pods -A -o wide --field-selector spec.nodeName={node}",
-            f"on {node}: sudo iptables-save -t nat | grep -c KUBE-SVC",
+            f"on {node}: {_LIST_RULES} | grep -cE 'KUBE-SVC|chain service-'",
         ],
     )
 

@@ -1,20 +1,19 @@
-"""Reads the network settings of a blamed node: its tunnel, MTU, forwarding and firewall."""
+"""Reads the network settings of a blamed node: its tunnel, routes, MTU, forwarding and firewall."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.parts import Cni
-from rke2_acceptance.queries.json_models import JsonModel
+from rke2_acceptance.network import iproute
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import CommandResult
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.requests import Result
@@ -28,7 +27,8 @@ _UNITS: Final = ("firewalld", "NetworkManager")
 _CNI_INTERFACE: Final = re.compile(
     r"flannel|cali|vxlan.*\.calico|cilium_|lxc|cni\d|tunl0|.*\.cali$"
 )
-_INTERFACE_NAME: Final = re.compile(r"[\w.-]{1,15}", re.ASCII)
+# On Debian and SUSE, `bridge` is not in an ordinary user's PATH.
+_BRIDGE: Final = 'PATH="$PATH:/usr/sbin:/sbin" bridge'
 # `ip` does not show the port of a WireGuard interface, so these are the plugins' defaults.
 _WIREGUARD_PORTS: Final = {"cilium_wg0": 51871, "flannel-wg-v6": 51821, "wg-v6.cali": 51821}
 _WIREGUARD_PORT: Final = 51820
@@ -68,6 +68,11 @@ class HostNetwork:
         mtu: The MTU of that interface.
         forwarding: Whether the node forwards packets, by IP version.
         managed_interfaces: The network plugin's interfaces that NetworkManager manages.
+        tunnels: The network plugin's tunnel devices, including those that are down.
+        addresses: The interface of each of the host's addresses, other than link-local ones.
+        routes: The route to each pod address that was asked for.
+        neighbors: For each VXLAN device on these routes, the MAC address of each next hop.
+        forwarding_entries: For each of these devices, the endpoint of each MAC address.
     """
 
     backend: Backend | None = None
@@ -76,27 +81,17 @@ class HostNetwork:
     forwarding: tuple[tuple[int, bool], ...] = ()
     runs_firewalld: bool = False
     managed_interfaces: tuple[str, ...] = ()
+    tunnels: Sequence[iproute.Link] = ()
+    addresses: Mapping[str, str] = field(default_factory=dict)
+    routes: Mapping[str, iproute.Route | None] = field(default_factory=dict)
+    neighbors: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    forwarding_entries: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
-
-class _TunnelData(JsonModel, frozen=True):
-    port: int | None = None
-
-
-class _LinkInfo(JsonModel, frozen=True, rename=None):
-    info_kind: str = ""
-    info_data: _TunnelData = _TunnelData()
-
-
-class _Address(JsonModel, frozen=True):
-    local: str = ""
-
-
-class _Link(JsonModel, frozen=True, rename=None):
-    ifname: str = ""
-    mtu: int | None = None
-    flags: tuple[str, ...] = ()
-    linkinfo: _LinkInfo = _LinkInfo()
-    addr_info: tuple[_Address, ...] = ()
+    def find_tunnel(self, name: str) -> iproute.Link | None:
+        """Return the tunnel device with this name, if it exists and is up."""
+        return next(
+            (link for link in self.tunnels if link.ifname == name and "UP" in link.flags), None
+        )
 
 
 def get_default_backend(cni: Cni) -> Backend | None:
@@ -109,9 +104,13 @@ class HostNetworks(Observer):
     """Queries of the nodes' network settings. They only support a diagnosis, so they never fail."""
 
     @query
-    def inspect(self, nodes: Sequence[Node]) -> Query[dict[str, HostNetwork]]:
-        """Return the settings of each node by name."""
-        settings: dict[str, HostNetwork] = yield {node.name: self._inspect(node) for node in nodes}
+    def inspect(
+        self, nodes: Sequence[Node], destinations: Mapping[str, Collection[str]]
+    ) -> Query[dict[str, HostNetwork]]:
+        """Return the settings of each node by name, with its routes to its `destinations`."""
+        settings: dict[str, HostNetwork] = yield {
+            node.name: self._inspect(node, destinations.get(node.name, ())) for node in nodes
+        }
         return settings
 
     @query
@@ -120,7 +119,7 @@ class HostNetworks(Observer):
         results = yield {node: self.command_on(node, _READ_FORWARDING[4]) for node in nodes}
         return [node for node in nodes if _get_output(results[node]) == "0"]
 
-    def _inspect(self, node: Node) -> Query[HostNetwork]:
+    def _inspect(self, node: Node, destinations: Collection[str]) -> Query[HostNetwork]:
         """Return the settings of one node."""
         commands = [
             "ip -d -j link show",
@@ -128,7 +127,13 @@ class HostNetworks(Observer):
             f"systemctl is-active {' '.join(_UNITS)}",
             *_READ_FORWARDING.values(),
         ]
-        results = yield [self.command_on(node.name, command) for command in commands]
+        results, routes = yield (
+            [self.command_on(node.name, command) for command in commands],
+            {
+                address: self.command_on(node.name, f"ip -j route get fibmatch {address} 2>&1")
+                for address in destinations
+            },
+        )
         links, addresses, units, *forwarding = map(_get_output, results)
         states = dict(zip(_UNITS, units.split(), strict=False))
         devices = ""
@@ -136,16 +141,17 @@ class HostNetworks(Observer):
             devices = _get_output(
                 (yield self.command_on(node.name, "nmcli -t -f DEVICE,STATE device"))
             )
+        interfaces = iproute.parse_links(addresses) or []
         own_addresses = set(map(str, node.ip_addresses))
         interface = next(
             (
                 link
-                for link in _parse_links(addresses)
+                for link in interfaces
                 if any(address.local in own_addresses for address in link.addr_info)
             ),
-            _Link(),
+            iproute.Link(""),
         )
-        return HostNetwork(
+        host = HostNetwork(
             backend=find_backend(links),
             interface=interface.ifname,
             mtu=interface.mtu,
@@ -156,7 +162,41 @@ class HostNetworks(Observer):
             ),
             runs_firewalld=states.get("firewalld") == "active",
             managed_interfaces=find_managed_interfaces(devices),
+            tunnels=_select_tunnels(iproute.parse_links(links) or ()),
+            addresses={
+                address.local: link.ifname
+                for link in interfaces
+                for address in link.addr_info
+                if address.scope != "link"
+            },
+            routes={
+                key: iproute.parse_route(_get_output(result)) for key, result in routes.items()
+            },
         )
+        return (yield from self._add_entries(node.name, host))
+
+    def _add_entries(self, node: str, host: HostNetwork) -> Query[HostNetwork]:
+        """Return the settings with the entries of the VXLAN devices that the routes use."""
+        used = {route.dev for route in host.routes.values() if route}
+        devices = [
+            link.ifname
+            for link in host.tunnels
+            if link.ifname in used and link.linkinfo.info_kind == "vxlan"
+        ]
+        neighbors = {}
+        forwarding_entries = {}
+        for device in self.or_placeholder(lambda: devices, [make_placeholder("vxlan-device")]):
+            neighbor_result, entry_result = yield [
+                self.command_on(node, f"ip -j neigh show dev {device}"),
+                self.command_on(node, f"{_BRIDGE} -j fdb show dev {device}"),
+            ]
+            hops = iproute.parse_json(_get_output(neighbor_result), list[iproute.Neighbor])
+            if hops is not None:
+                neighbors[device] = {hop.dst: hop.lladdr for hop in hops}
+            entries = iproute.parse_json(_get_output(entry_result), list[iproute.ForwardingEntry])
+            if entries is not None:
+                forwarding_entries[device] = {entry.mac: entry.dst for entry in entries}
+        return replace(host, neighbors=neighbors, forwarding_entries=forwarding_entries)
 
 
 def _get_output(result: Result) -> str:
@@ -166,22 +206,19 @@ def _get_output(result: Result) -> str:
     )
 
 
-def _parse_links(text: str) -> list[_Link]:
-    """Return the interfaces in the JSON output of `ip`, or none if it cannot be parsed."""
-    try:
-        links = msgspec.json.decode(text, type=list[_Link])
-    except (msgspec.MsgspecError, RecursionError):
-        return []
-    return [link for link in links if _INTERFACE_NAME.fullmatch(link.ifname)]
+def _select_tunnels(links: Sequence[iproute.Link]) -> list[iproute.Link]:
+    """Return the network plugin's tunnels, without others such as a VPN of the site."""
+    return [
+        link
+        for link in links
+        if link.linkinfo.info_kind in _TUNNELS and _CNI_INTERFACE.match(link.ifname)
+    ]
 
 
 def find_backend(text: str) -> Backend | None:
     """Return the backend according to `ip -d -j link show`, or None if that cannot be parsed."""
-    links = _parse_links(text)
-    # A VPN of the site is also a tunnel, but it does not belong to the network plugin.
-    candidates = [
-        link for link in links if "UP" in link.flags and _CNI_INTERFACE.match(link.ifname)
-    ]
+    links = iproute.parse_links(text)
+    candidates = [link for link in _select_tunnels(links or ()) if "UP" in link.flags]
     for kind, (name, overhead) in _TUNNELS.items():
         for link in candidates:
             if link.linkinfo.info_kind != kind:
@@ -199,7 +236,7 @@ def find_managed_interfaces(text: str) -> tuple[str, ...]:
     return tuple(
         device
         for device, _, state in rows
-        if _INTERFACE_NAME.fullmatch(device)
+        if iproute.INTERFACE_NAME.fullmatch(device)
         and _CNI_INTERFACE.match(device)
         and state != "unmanaged"
         and "externally" not in state

@@ -44,9 +44,10 @@ def plan_network_test(sandbox: DryRunSandbox, focus: Collection[str] = ()) -> No
     observer.dns_endpoints()
     planner.add_note("these probes are run from every node, and those that fail are repeated")
     _plan_probes(sandbox, ProbePod(nodes[0], created[nodes[0]], {}))
-    with planner.only_if("a probe fails; the commands run on each blamed node"):
+    with planner.only_if("a probe fails; the commands run on each blamed node and on a peer"):
         ClusterPolicies(cluster, planner).may_deny()
-        HostNetworks(cluster, planner).inspect(cluster.nodes[:1])
+        destinations = {cluster.nodes[0].name: [make_placeholder("peer-pod")]}
+        HostNetworks(cluster, planner).inspect(cluster.nodes[:1], destinations)
     sandbox.clean_up()
 
 

@@ -16,18 +16,19 @@ from rke2_acceptance.components.pods.dns_service import (
 )
 from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.network import busybox
+from rke2_acceptance.network import busybox, obstacles
 from rke2_acceptance.network.ownership import build_test_labels
 from rke2_acceptance.network.probes import PORT
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.events import Event, Events
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.pods import Pod, parse_selected_pods
 from rke2_acceptance.queries.kube.services import EndpointSlice, Service
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.queries.results import Unknown, excerpt
 from rke2_acceptance.sandbox import manifests
 from rke2_acceptance.sandbox.manifests import PodSpec
 from rke2_acceptance.sandbox.sandbox import explain_pod_state, is_ready_or_ended
@@ -47,7 +48,6 @@ _SERVERS_PATH: Final = (
 _HOPELESS_REASONS: Final = frozenset(
     {"ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"}
 )
-_MAX_PODS_WITH_EVENTS: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +94,15 @@ class NetworkObjects(Observer):
         result = yield objects.build_list_request(self.cluster, PodObject.path_in(namespace))
         pods = objects.parse_response(result, parse_selected_pods)
         return {pod.name: pod for pod in pods.pods}
+
+    @query
+    def pods_and_warnings(self, namespace: str) -> Query[tuple[dict[str, Pod], dict[str, Event]]]:
+        """Return the pods, and the latest warning about each if events can be read."""
+        pods, warnings = yield (
+            self.pods.subquery(namespace),
+            or_unknown(self.observer_for(Events).latest_warnings.subquery(namespace)),
+        )
+        return pods, {} if isinstance(warnings, Unknown) else warnings
 
     @query
     def pod_addresses(self, namespace: str) -> Query[dict[str, dict[int, str]]]:
@@ -197,20 +206,23 @@ def create_pods(sandbox: Sandbox, nodes: Sequence[str]) -> dict[str, ExecTarget]
 def wait_for_pods(
     sandbox: Sandbox, targets: Mapping[str, ExecTarget]
 ) -> tuple[dict[str, ProbePod], list[Finding]]:
-    """Return the pods that have started by node, and an UNKNOWN finding for each of the others."""
+    """Return the pods that have started by node, and a finding for each of the others."""
     limits = sandbox.cluster.limits
     observer = NetworkObjects(sandbox.cluster, sandbox.client)
     started_at = time.monotonic()
 
-    def is_settled(pod: Pod | None) -> bool:
+    def is_settled(name: str, pods: Mapping[str, Pod], warnings: Mapping[str, Event]) -> bool:
+        pod = pods.get(name)
+        if name in warnings and warnings[name].address_exhaustion:
+            return True
         if pod is None or is_ready_or_ended(pod) or pod.reason in _HOPELESS_REASONS:
             return True
         # A node that has just died is still Ready in the API, but its kubelet accepts no pod.
         return not pod.accepted_by_kubelet and time.monotonic() - started_at > limits.network_accept
 
-    states = sandbox.poll_last_result(
-        lambda: observer.pods.refresh(sandbox.namespace),
-        lambda pods: all(is_settled(pods.get(target.pod)) for target in targets.values()),
+    latest = sandbox.poll_last_result(
+        lambda: observer.pods_and_warnings.refresh(sandbox.namespace),
+        lambda sample: all(is_settled(target.pod, *sample) for target in targets.values()),
         within=limits.network_pod_ready,
         description="the test pods are Ready",
     )
@@ -218,16 +230,16 @@ def wait_for_pods(
     running = {}
     findings: list[Finding] = []
     for node, target in targets.items():
+        states, warnings = latest
+        warning = warnings.get(target.pod)
         state = states.get(target.pod)
         if state and state.healthy and (addresses := all_addresses.get(target.pod)):
             running[node] = ProbePod(node, target, addresses)
-            continue
-        events: tuple[str, ...] = ()
-        if len(findings) < _MAX_PODS_WITH_EVENTS:
-            with suppress(InconclusiveError):
-                events = sandbox.get_warning_events(target.pod)
-        details = [f"last warning: {excerpt(event)}" for event in events[-1:]]
-        findings.append(describe_untested_pod(sandbox, node, state, "did not start", details))
+        elif warning and warning.address_exhaustion:
+            findings.append(obstacles.describe_exhausted_range(sandbox.cluster, node, warning))
+        else:
+            details = [f"last warning: {excerpt(warning.summary)}"] if warning else []
+            findings.append(describe_untested_pod(sandbox, node, state, "did not start", details))
     return running, findings
 
 
@@ -235,6 +247,8 @@ def describe_untested_pod(
     sandbox: Sandbox, node: str, pod: Pod | None, problem: str, details: Iterable[str] = ()
 ) -> Finding:
     """Return the UNKNOWN finding for a node whose test pod is not running."""
+    if pod and pod.status_reason == "DeadlineExceeded":
+        return obstacles.describe_expired_pods(sandbox.cluster, node)
     reason = Finding(explain_pod_state(pod, get_image(sandbox.cluster)))
     hint = reason.hint or Diagnose(f"kubectl describe node {node}")
     if isinstance(hint, Fix):

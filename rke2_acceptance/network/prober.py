@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.network import busybox
 from rke2_acceptance.network.probes import (
     PORT,
-    UDP_KINDS,
+    TOLERATED_RELAPSES,
     Kind,
     Pair,
     Probe,
@@ -32,8 +32,11 @@ LOOPBACK: Final = "127.0.0.1"
 REJECTED: Final = "rejected by a firewall"
 # How often a pod or a host is asked before its probes count as inconclusive.
 _MAX_INCONCLUSIVE_ATTEMPTS: Final = 2
-# Only UDP shows loss, because TCP sends again. Three passes in a row are common at 25 % loss.
-_UDP_RETRY_FACTOR: Final = 3
+# A probe that fails at random often passes three times in a row, so a doubtful one needs more.
+_DOUBTFUL_RETRY_FACTOR: Final = 3
+# On a busy node, a test pod can wait seconds for the CPU. By default this gives a repeated probe
+# five seconds, which is also how long a resolver waits.
+_RETRY_TIMEOUT_FACTOR: Final = 2.5
 # A probe is up to three processes, and all of them must fit into the memory limit of the pod.
 _MAX_CONCURRENT_PROBES: Final = 100
 
@@ -89,22 +92,31 @@ class Prober:
                 description="every probe has passed or has been repeated",
             )
         for probe in pending:
-            self.inconclusive.setdefault(probe, []).append("the test pods' lifetime ran out first")
+            self.add_inconclusive(probe, "the test pods' lifetime ran out first")
+
+    def add_inconclusive(self, probe: Probe, reason: str) -> None:
+        """Record an attempt that neither passed nor failed."""
+        self.inconclusive.setdefault(probe, []).append(reason)
+
+    def has_given_up(self, probe: Probe) -> bool:
+        """Return whether too many attempts of the probe were inconclusive to try it again."""
+        return len(self.inconclusive.get(probe, ())) >= _MAX_INCONCLUSIVE_ATTEMPTS
 
     def _needs_attempt(self, probe: Probe, elapsed: float) -> bool:
         """Return whether the probe has to run again."""
         limits = self.sandbox.cluster.limits
-        if len(self.inconclusive.get(probe, ())) >= _MAX_INCONCLUSIVE_ATTEMPTS:
+        if self.has_given_up(probe):
             return False
         if (result := self.results.get(probe)) is None:
             return True
-        attempts = len(result.errors)
+        if result.relapse_count > TOLERATED_RELAPSES:
+            return False
         if result.status is Status.PASSED:
-            passes = attempts - result.failure_count
-            factor = _UDP_RETRY_FACTOR if probe.kind in UDP_KINDS else 1
-            return result.failure_count > 0 and passes < factor * limits.network_retries
+            is_doubtful = result.relapse_count > 0 or probe.kind in {Kind.DNS, Kind.RESOLVER}
+            factor = _DOUBTFUL_RETRY_FACTOR if is_doubtful else 1
+            return result.failure_count > 0 and result.streak < factor * limits.network_retries
         is_settling = probe.kind is Kind.SERVICE and elapsed < limits.network_service
-        return attempts <= limits.network_retries or (
+        return result.streak <= limits.network_retries or (
             is_settling and result.status is Status.FAILED
         )
 
@@ -115,7 +127,7 @@ class Prober:
                 earlier = self.results[probe].errors if probe in self.results else ()
                 self.results[probe] = ProbeResult((*earlier, attempt.errors[probe]))
             else:
-                self.inconclusive.setdefault(probe, []).append(attempt.unreadable[probe])
+                self.add_inconclusive(probe, attempt.unreadable[probe])
 
     def send(self, probes: Iterable[Probe], also_ask: Iterable[str] = ()) -> busybox.PodReport:
         """Run the probes once and all together, and return their outcomes in one report.
@@ -151,8 +163,10 @@ class Prober:
     def _run_in_pod(self, node: str, probes: Sequence[Probe]) -> Query[busybox.PodReport]:
         """Run the probes in the node's test pod."""
         limits = self.sandbox.cluster.limits
-        argv = busybox.build_probe_command(probes, self.question, limits.network_probe)
-        timeout = limits.network_probe + limits.kubectl
+        is_repeated = any(probe in self.results for probe in probes)
+        probe_timeout = limits.network_probe * (_RETRY_TIMEOUT_FACTOR if is_repeated else 1)
+        argv = busybox.build_probe_command(probes, self.question, probe_timeout)
+        timeout = probe_timeout + limits.kubectl
         output = read_exec_output(
             (yield self.pods[node].target.build_request(*argv, timeout=timeout))
         )
@@ -173,9 +187,13 @@ class Prober:
         }
         return busybox.PodReport({probe: errors[probe.address] for probe in probes})
 
-    def _get_datagram_count(self, node: str, family: int) -> int | None:
+    def get_received_count(self, node: str, family: int) -> int | None:
         """Return how many datagrams the node's pod had received when it last reported."""
         return self.reports[node].datagrams.get(family) if node in self.reports else None
+
+    def get_sent_count(self, node: str, family: int) -> int | None:
+        """Return how many datagrams the node's pod had sent when it last reported."""
+        return self.reports[node].sent.get(family) if node in self.reports else None
 
     def fail_rejected_datagrams(self) -> None:
         """Fail the UDP probes that seemed to pass, although their pod has received no datagram.
@@ -194,7 +212,7 @@ class Prober:
         }
 
         def is_unconfirmed(probe: Probe) -> bool:
-            count = self._get_datagram_count(probe.target, probe.family)
+            count = self.get_received_count(probe.target, probe.family)
             return count is not None and count <= own.get((probe.target, probe.family), 0)
 
         doubtful = [probe for probe in passed if not is_self_test(probe) and is_unconfirmed(probe)]
@@ -221,7 +239,7 @@ class Prober:
         def count() -> dict[str, int | None]:
             self.send((), also_ask=probes)
             return {
-                node: self._get_datagram_count(node, probe.family) for node, probe in probes.items()
+                node: self.get_received_count(node, probe.family) for node, probe in probes.items()
             }
 
         before = count()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Final, TypeAlias
 
 PORT: Final = 8080
@@ -15,7 +15,7 @@ Pair: TypeAlias = tuple[str, str]
 
 
 class Kind(StrEnum):
-    """What a probe sends. Every probe is a round trip."""
+    """What a probe sends. Every probe but a burst is a round trip."""
 
     TCP = "tcp"
     """A small HTTP request from a pod to a pod."""
@@ -25,6 +25,8 @@ class Kind(StrEnum):
     """An HTTP request whose response is one packet of the answering pod's full MTU."""
     HOST = "host"
     """A TCP connection from a node's own network to a pod."""
+    BURST = "burst"
+    """A few hundred datagrams from a pod to a pod, which are counted at both ends."""
     SERVICE = "service"
     """An HTTP request to a Service that has one test pod as its endpoint."""
     API = "api"
@@ -35,9 +37,13 @@ class Kind(StrEnum):
     """A query to the name server in the pod's resolv.conf."""
 
 
-PATH_KINDS: Final = (Kind.TCP, Kind.UDP, Kind.LARGE, Kind.HOST)
+PAIR_KINDS: Final = (Kind.TCP, Kind.UDP, Kind.LARGE, Kind.HOST)
+"""The probes that every tested pair of nodes gets."""
+PATH_KINDS: Final = (*PAIR_KINDS, Kind.BURST)
 """The probes that test the path between two nodes."""
-UDP_KINDS: Final = frozenset({Kind.UDP, Kind.DNS, Kind.RESOLVER})
+UDP_KINDS: Final = frozenset({Kind.UDP, Kind.BURST, Kind.DNS, Kind.RESOLVER})
+TOLERATED_RELAPSES: Final = 1
+"""How often a probe may fail again after it has passed. A busy node can miss a timeout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +97,13 @@ class ProbeResult:
 
     Attributes:
         errors: Why each attempt failed, in order. The text is empty for an attempt that passed.
+        sent: For a burst, the number of datagrams in all attempts.
+        lost: How many of them did not arrive.
     """
 
     errors: tuple[str, ...]
+    sent: int = 0
+    lost: int = 0
 
     @property
     def status(self) -> Status:
@@ -103,9 +113,20 @@ class ProbeResult:
         Service take a moment to reach every node.
         """
         if all(self.errors):
-            return Status.FAILED
-        has_relapsed = any(later and not earlier for earlier, later in pairwise(self.errors))
-        return Status.LOSSY if has_relapsed else Status.PASSED
+            return Status.LOSSY if self.sent else Status.FAILED
+        is_unsteady = self.relapse_count > TOLERATED_RELAPSES or bool(self.errors[-1])
+        return Status.LOSSY if is_unsteady else Status.PASSED
+
+    @property
+    def relapse_count(self) -> int:
+        """Return how often an attempt failed directly after one that passed."""
+        return sum(bool(later) and not earlier for earlier, later in pairwise(self.errors))
+
+    @property
+    def streak(self) -> int:
+        """Return how many of the latest attempts have all passed, or all failed."""
+        has_failed = bool(self.errors[-1])
+        return len(list(takewhile(lambda error: bool(error) == has_failed, reversed(self.errors))))
 
     @property
     def failure_count(self) -> int:

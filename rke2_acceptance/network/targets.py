@@ -7,7 +7,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.network.prober import LOOPBACK
-from rke2_acceptance.network.probes import PATH_KINDS, Kind, Pair, Probe
+from rke2_acceptance.network.probes import PAIR_KINDS, Kind, Pair, Probe
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -31,7 +31,7 @@ def list_path_probes(
         for family, address in pods[target].addresses.items():
             if family not in pods[source].addresses:
                 continue
-            for kind in PATH_KINDS if source != target else (Kind.HOST,):
+            for kind in PAIR_KINDS if source != target else (Kind.HOST,):
                 if kind is not Kind.HOST or source in hosts:
                     yield Probe(kind, source, target, address, family=family)
 

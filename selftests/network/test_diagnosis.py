@@ -16,7 +16,7 @@ from rke2_acceptance.network.probes import UDP_KINDS, Kind, ProbeResult, Status
 
 PASSED = ProbeResult(("",))
 FAILED = ProbeResult(("timed out",) * 4)
-LOSSY = ProbeResult(("timed out", "", "timed out", ""))
+LOSSY = ProbeResult(("timed out", "") * 3)
 SIZES = (3, 4, 6, 20, 21, 50)
 seeds = pytest.mark.parametrize("seed", range(12))
 
@@ -262,7 +262,7 @@ def test_only_a_policy_about_nodes_can_account_for_one_broken_node(is_per_node, 
 
 @pytest.mark.parametrize(
     ("errors", "status"),
-    [("", "passed"), ("x,,,", "passed"), ("x,x,x,x", "failed"), ("x,,x,", "lossy")],
+    [("", "passed"), ("x,,,", "passed"), ("x,x,x,x", "failed"), ("x,,x,,x,", "lossy")],
 )
 def test_failures_before_the_first_success_are_not_loss(errors, status):
     assert ProbeResult(tuple(errors.split(","))).status == status

@@ -21,8 +21,11 @@ def poll(observe, is_done, **_):
         (Kind.TCP, ".", "passed"),
         (Kind.TCP, "xxxx", "failed"),
         (Kind.TCP, "xx...", "passed"),
-        (Kind.UDP, "x.........", "passed"),
-        (Kind.UDP, "x.....x", "lossy"),
+        (Kind.UDP, "x...", "passed"),
+        (Kind.DNS, "x.........", "passed"),
+        (Kind.DNS, "x.....x....x", "lossy"),
+        (Kind.SERVICE, "x.xx.........", "passed"),
+        (Kind.API, "x.xxxx", "lossy"),
     ],
 )
 def test_a_probe_runs_exactly_until_its_status_is_clear(kind, outcomes, status):

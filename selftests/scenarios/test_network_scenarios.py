@@ -19,6 +19,8 @@ EXPECTED = {
         f"nothing from pods on rke-cp01 reaches pods on {NODE}",
         f"from rke-cp01 to {NODE}",
     ),
+    "tunnel-deleted": (f"network.blocked {NODE}", "no tunnel device cilium_vxlan", "not restored"),
+    "addresses-exhausted": (f"network.exhausted {NODE}", "no free pod address", "leaked"),
     "underlay-mtu": (f"network.mtu {NODE}", "full-size packets are lost", "these pods need 1500"),
     "forwarding-off": (f"network.forwarding {NODE}", "does not forward packets", "sysctl"),
     "service-rules-missing": (f"network.services {NODE}", "Services do not work", "kube-proxy"),

@@ -2,7 +2,9 @@
 
 network.blocked:
   policy: []
-  meaning: Neither TCP nor UDP passes between pods on some nodes.
+  meaning: >-
+    Neither TCP nor UDP passes between pods on some nodes. The message names a tunnel device,
+    a route or a forwarding entry that differs from a peer's.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
     fails.
@@ -48,8 +50,10 @@ network.host:
 
 network.loss:
   policy: []
-  meaning: Probes pass only some of the time.
-  limit: It warns about one such probe, and fails for more.
+  meaning: Some of the packets between pods are lost.
+  limit: >-
+    It fails if two bursts in a row each lose 3 % of at least 250 datagrams, or if several probes
+    keep alternating between passing and failing. It warns about one such probe.
   repair: Relieve or replace the link or the node, or enlarge the conntrack table.
 
 network.services:
@@ -88,6 +92,17 @@ network.address:
   repair: >-
     Give each node a pod range of its own for every IP version. Drain a node before its range
     changes.
+
+network.exhausted:
+  policy: []
+  meaning: The network plugin has no free address for a new pod on a node.
+  repair: Release the addresses that deleted pods still hold, move pods away, or add a range.
+
+network.lifetime:
+  policy: []
+  meaning: The test pods reached the end of their lifetime before the test had finished.
+  limit: It is UNKNOWN after {trial_lives} s.
+  repair: Raise `limits.trial_lives` in the inventory.
 
 network.policy:
   policy: []

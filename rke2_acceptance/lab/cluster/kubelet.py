@@ -39,6 +39,7 @@ from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import ShellSession, Stdin, Streams
 
 _DEFAULT_GRACE_SECONDS = 30
+_NO_FREE_ADDRESS = "failed to allocate for range 0: no IP addresses available in range set"
 _SANDBOX_FAILURE_PREFIX = (
     "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to setup network for "
     "sandbox: "
@@ -187,10 +188,13 @@ def _pull_images(world: World, pod: KubeObject) -> None:
         if not is_pullable or any(part in image for part in world.faults.unpullable_images):
             _report_pull_failure(world, pod, image)
             return
-    if pod["spec"].get("hostNetwork") or _get_pod_cidrs(world, pod["spec"]["nodeName"]):
+    node = pod["spec"]["nodeName"]
+    is_exhausted = node in world.pod_network.exhausted_nodes
+    if pod["spec"].get("hostNetwork") or (_get_pod_cidrs(world, node) and not is_exhausted):
         _schedule_pod_step(world, pod, world.delays.container_start, _launch_when_mounted)
     else:
-        message = _SANDBOX_FAILURE_PREFIX + cni.CNI_AGENTS[world.layout.cni].failure
+        failure = _NO_FREE_ADDRESS if is_exhausted else cni.CNI_AGENTS[world.layout.cni].failure
+        message = _SANDBOX_FAILURE_PREFIX + failure
         _record_kubelet_event(world, pod, "FailedCreatePodSandBox", message)
 
 

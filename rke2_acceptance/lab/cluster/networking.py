@@ -80,7 +80,7 @@ def connect_from_pod(
         return _connect_to_service(world, source, service, port, path)
     if address == _LOOPBACK:
         return _serve(world, source, port, path)
-    if pod := _find_pod_by_address(store, address):
+    if pod := find_pod_by_address(store, address):
         return _connect_to_pod(world, source, pod, port, path)
     return PodConnection(PodConnectionOutcome.DROPPED)
 
@@ -112,7 +112,7 @@ def _connect_to_service(
     return _connect_to_pod(world, source, pods[index], target_port, path)
 
 
-def _find_pod_by_address(store: ObjectStore, address: str) -> KubeObject | None:
+def find_pod_by_address(store: ObjectStore, address: str) -> KubeObject | None:
     """Return the pod that has this address on the pod network, or None."""
     pods = (pod for pod in store.iterate("Pod") if not pod["spec"].get("hostNetwork"))
     return next((pod for pod in pods if address in list_pod_addresses(pod)), None)
@@ -145,7 +145,7 @@ def connect_from_host(
     world: World, node: str, address: str, port: int
 ) -> PodConnectionOutcome | None:
     """Simulate a connection from a node's own network. Return None if no pod has the address."""
-    pod = _find_pod_by_address(world.objects, address)
+    pod = find_pod_by_address(world.objects, address)
     if pod is None or world.objects.peek("Node", "", node) is None:
         return None
     target = pod["spec"].get("nodeName", "")
@@ -158,13 +158,15 @@ def connect_from_host(
 
 
 def send_datagram_from_pod(
-    world: World, source: KubeObject, address: str, port: int
+    world: World, source: KubeObject, address: str, port: int, count: int = 1
 ) -> PodConnectionOutcome:
-    """Simulate a UDP request. Only CoreDNS answers one, and any other pod refuses it with ICMP."""
+    """Send a UDP request `count` times. CoreDNS answers, and any other pod refuses with ICMP."""
     network = world.pod_network
+    family = 6 if ":" in address else 4
+    network.sent_datagrams[source["metadata"]["uid"], family] += count
     store = world.objects
     node = source["spec"].get("nodeName", "")
-    pod = source if address == _LOOPBACK else _find_pod_by_address(store, address)
+    pod = source if address == _LOOPBACK else find_pod_by_address(store, address)
     if service := _find_service_by_address(store, address):
         backends = _list_service_backends(store, service)
         if not backends:
@@ -176,14 +178,16 @@ def send_datagram_from_pod(
         return PodConnectionOutcome.DROPPED
     if not is_local and _is_denied_by_policy(world, store, source, pod):
         return PodConnectionOutcome.DROPPED
-    if network.loses_round_trip(node, pod["spec"].get("nodeName", ""), f"udp/{address}/{port}"):
+    target = pod["spec"].get("nodeName", "")
+    arrivals = network.count_arrivals(node, target, f"{address}/{port}", count)
+    if not arrivals:
         return PodConnectionOutcome.DROPPED
     if port == _DNS_PORT and _is_dns_pod(world, pod) and is_pod_ready(pod):
         is_answered = not _is_silent_dns_pod(world, pod) and _is_delivered(
             world, pod, source, "udp"
         )
         return PodConnectionOutcome.SERVED if is_answered else PodConnectionOutcome.DROPPED
-    network.datagrams[pod["metadata"]["uid"], 6 if ":" in address else 4] += 1
+    network.datagrams[pod["metadata"]["uid"], family] += arrivals
     is_answered = is_local or _is_delivered(world, pod, source, "icmp")
     return PodConnectionOutcome.REFUSED if is_answered else PodConnectionOutcome.DROPPED
 

@@ -5,6 +5,7 @@ from ipaddress import ip_interface
 from typing import Any
 
 from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.lab.cluster.networking import find_pod_by_address
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
 from rke2_acceptance.lab.components.network.state import POD_MTU
 from rke2_acceptance.lab.model.host import Host, InterfaceAddress, LinkState
@@ -120,13 +121,30 @@ def _list_interfaces(
     return interfaces
 
 
+def _find_vxlan_device(call: Invocation) -> tuple[str, int] | None:
+    """Return the name and the port of the network plugin's VXLAN device, if the host has one."""
+    is_node = call.world.objects.peek("Node", "", call.host.name) is not None
+    if not is_node or call.host.name in call.world.pod_network.nodes_without_tunnel:
+        return None
+    return _VXLAN_DEVICES.get(call.world.layout.cni)
+
+
+def _match_pod_route(call: Invocation, address: str) -> dict[str, Any]:
+    """Return the entry of the routing table that matches the address of another node's pod."""
+    device = _find_vxlan_device(call)
+    if device is None or find_pod_by_address(call.world.objects, address) is None:
+        return ceph_lan.list_routes(call.world, call.host)[0]
+    subnet = ip_interface(f"{address}/{64 if ':' in address else 24}").network
+    name = "cilium_host" if call.world.layout.cni is Cni.CILIUM else device[0]
+    return {"dst": str(subnet), "gateway": str(subnet[0]), "dev": name, "flags": ["onlink"]}
+
+
 def _list_links(call: Invocation, options: ParsedOptions) -> list[dict[str, Any]]:
     """Return the interfaces that `ip -d link` lists, with the network plugin's VXLAN device."""
     links = _list_interfaces(call, [], options)
     for link in links:
         del link["addr_info"]
-    is_node = call.world.objects.peek("Node", "", call.host.name) is not None
-    if is_node and (device := _VXLAN_DEVICES.get(call.world.layout.cni)):
+    if device := _find_vxlan_device(call):
         details = {"info_kind": "vxlan", "info_data": {"port": device[1]}}
         flags = ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"]
         links.append(
@@ -179,6 +197,8 @@ def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[s
 def _list_routes(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
     """Return the routes that `ip route show` or `ip route get` reports."""
     verb, *destinations = arguments or ["show"]
+    if verb == "get" and destinations[:-1] == ["fibmatch"]:
+        return [_match_pod_route(call, destinations[-1])]
     if verb == "get" and destinations:
         return [
             ceph_lan.get_route(

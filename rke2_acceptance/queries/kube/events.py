@@ -13,6 +13,12 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 _SANDBOX_PREAMBLE: Final = re.compile(r'\A.*? network for sandbox \\?"\w+\\?": ')
+NO_FREE_ADDRESS: Final = re.compile(
+    r"no IP addresses available"  # host-local, which Canal and Flannel use
+    r"|Assigned 0 out of \d{1,3} requested IPv[46] addresses"  # Calico
+    r"|range is full|all (?:pod )?CIDR ranges are exhausted|No more IPs available"  # Cilium
+)
+"""Matches the errors with which the network plugins report an exhausted address range."""
 
 
 class Events(Observer):
@@ -26,6 +32,15 @@ class Events(Observer):
             self.cluster, path, field_selector=f"involvedObject.name={name}"
         )
         return objects.parse_response(result, parse_warning_events)
+
+    @query
+    def latest_warnings(self, namespace: str) -> Query[dict[str, Event]]:
+        """Return the latest warning about each object in a namespace, by the object's name."""
+        path = f"/api/v1/namespaces/{namespace}/events"
+        result = yield objects.build_list_request(self.cluster, path, field_selector="type=Warning")
+        events = objects.parse_response(result, lambda text: decode_page(text, Event).items)
+        ordered = sorted(events, key=lambda event: event.occurred_at)
+        return {event.involved_object.name: event for event in ordered}
 
 
 class _InvolvedObject(Reference, frozen=True):
@@ -51,6 +66,12 @@ class Event(Struct, frozen=True):
     def summary(self) -> str:
         """Return its reason and message, without the sandbox's ID, which differs every time."""
         return f"{self.reason}: {_SANDBOX_PREAMBLE.sub('', self.message)}"
+
+    @property
+    def address_exhaustion(self) -> str:
+        """Return the words with which it reports that no pod address is free, if it does."""
+        match = NO_FREE_ADDRESS.search(self.message)
+        return match[0] if match else ""
 
 
 def parse_warning_events(text: str) -> tuple[str, ...]:

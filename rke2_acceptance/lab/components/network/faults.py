@@ -46,6 +46,18 @@ def inject_overlay_blocked_one_way(
     world.pod_network.blocked_paths.add(path)
 
 
+@fault("tunnel-deleted", "the node's tunnel device is gone, and so are the routes through it")
+def inject_tunnel_deleted(world: World, node: str = _DEFAULT_NODE) -> None:
+    """Delete the network plugin's VXLAN device on one node."""
+    world.pod_network.nodes_without_tunnel.add(require_host(world, node).name)
+
+
+@fault("pod-addresses-exhausted", "the node has no free address for a new pod")
+def inject_addresses_exhausted(world: World, node: str = _DEFAULT_NODE) -> None:
+    """Let the network plugin refuse every new pod on the node."""
+    world.pod_network.exhausted_nodes.add(require_host(world, node).name)
+
+
 @fault("underlay-mtu", "the MTU of the node's interface is too small for the overlay")
 def inject_underlay_mtu(world: World, node: str = _DEFAULT_NODE, mtu: int = 1300) -> None:
     """Lower the MTU of the node's interface."""
@@ -112,6 +124,7 @@ def inject_after_change(world: World, problem: str = "overlay-blocked", node: st
 _NODE_FAULTS = (
     inject_overlay_blocked,
     inject_overlay_blocked_one_way,
+    inject_tunnel_deleted,
     inject_underlay_mtu,
     inject_forwarding_off,
     inject_service_rules_missing,

@@ -44,9 +44,10 @@ def add_kernel_files(world: World, pod: KubeObject, container: Container) -> Non
 def _render_counters(world: World, uid: str, family: int) -> bytes:
     """Return the lines about UDP in a pod's `/proc/net/snmp` or `/proc/net/snmp6`."""
     count = world.pod_network.datagrams[uid, family]
+    sent = world.pod_network.sent_datagrams[uid, family]
     if family == _IPV6:
-        return f"{'Udp6NoPorts':<32}\t{count}\n".encode()
-    return f"{_UDP_HEADER}\nUdp: 0 {count} 0 0 0 0 0 0 0\n".encode()
+        return f"{'Udp6NoPorts':<32}\t{count}\n{'Udp6OutDatagrams':<32}\t{sent}\n".encode()
+    return f"{_UDP_HEADER}\nUdp: 0 {count} 0 {sent} 0 0 0 0 0\n".encode()
 
 
 def _get_container(call: Invocation, pod: KubeObject) -> Container:
@@ -89,7 +90,7 @@ async def run_timeout(call: Invocation, pod: KubeObject) -> int:
 
 
 async def query_name_server(call: Invocation, pod: KubeObject) -> int:
-    """Simulate busybox's `nslookup -type=TYPE -timeout=SECONDS -retry=1 NAME [SERVER:PORT]`."""
+    """Simulate busybox's `nslookup -type=TYPE -timeout=SECONDS -retry=N NAME [SERVER:PORT]`."""
     options = dict(word[1:].partition("=")[::2] for word in call.arguments if word.startswith("-"))
     name, *servers = (word for word in call.arguments if not word.startswith("-"))
     if options.keys() != {"type", "timeout", "retry"}:
@@ -98,7 +99,7 @@ async def query_name_server(call: Invocation, pod: KubeObject) -> int:
     server = urlsplit(f"//{servers[0] if servers else world.layout.cluster_dns_ip}")
     address = str(ip_address(server.hostname or ""))
     port = server.port or 53
-    outcome = networking.send_datagram_from_pod(world, pod, address, port)
+    outcome = networking.send_datagram_from_pod(world, pod, address, port, int(options["retry"]))
     if outcome is not PodConnectionOutcome.SERVED:
         if outcome is PodConnectionOutcome.REFUSED:
             call.print_error("nslookup: read: Connection refused")

@@ -26,10 +26,13 @@ class PodNetwork:
         dropped_protocols: The pairs of a node and a protocol that it does not forward.
         silent_dns_nodes: The nodes whose first CoreDNS pod does not answer. An empty name stands
             for the whole cluster.
-        loss: For each node, every how-manieth round trip of its pods is lost.
+        loss: For each node, the number of its pods' datagrams of which one is lost.
+        nodes_without_tunnel: The nodes whose tunnel device has been deleted.
+        exhausted_nodes: The nodes that have no free pod address.
         denies_all: Whether a cluster-wide policy denies all traffic between pods.
         web_servers: By pod UID and port, the function that returns the file at a path, or None.
         datagrams: By pod UID and IP version, the datagrams that arrived for a closed port.
+        sent_datagrams: By pod UID and IP version, the datagrams that the pod has sent.
     """
 
     blocked_nodes: set[str] = field(default_factory=set)
@@ -40,10 +43,13 @@ class PodNetwork:
     dropped_protocols: set[tuple[str, str]] = field(default_factory=set)
     silent_dns_nodes: set[str] = field(default_factory=set)
     loss: dict[str, int] = field(default_factory=dict)
+    nodes_without_tunnel: set[str] = field(default_factory=set)
+    exhausted_nodes: set[str] = field(default_factory=set)
     denies_all: bool = False
     web_servers: dict[tuple[str, int], Callable[[str], bytes | None]] = field(default_factory=dict)
     datagrams: Counter[tuple[str, int]] = field(default_factory=Counter)
-    _round_trips: Counter[tuple[str, str, str]] = field(default_factory=Counter)
+    sent_datagrams: Counter[tuple[str, int]] = field(default_factory=Counter)
+    _flows: Counter[tuple[str, str, str]] = field(default_factory=Counter)
 
     def forwards(self, node: str, protocol: str) -> bool:
         """Return whether the node forwards packets of the protocol to and from its pods."""
@@ -59,13 +65,16 @@ class PodNetwork:
 
         A sender with a small MTU fragments the outer packet, so only the receiver's MTU matters.
         """
+        if self.nodes_without_tunnel.intersection((sender, receiver)):
+            return False
         is_blocked = receiver in self.blocked_nodes or (sender, receiver) in self.blocked_paths
         return not is_blocked and size + VXLAN_OVERHEAD <= self.mtus.get(receiver, HOST_MTU)
 
-    def loses_round_trip(self, source: str, target: str, protocol: str) -> bool:
-        """Count a round trip, and return whether it is one of those that a lossy node loses."""
+    def count_arrivals(self, source: str, target: str, flow: str, count: int) -> int:
+        """Return how many of a flow's next datagrams arrive. A lossy node loses the first one."""
         period = self.loss.get(source) or self.loss.get(target)
         if not period or source == target:
-            return False
-        self._round_trips[source, target, protocol] += 1
-        return self._round_trips[source, target, protocol] % period == 1
+            return count
+        first = self._flows[source, target, flow]
+        self._flows[source, target, flow] += count
+        return sum(number % period != 0 for number in range(first, first + count))

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.health.rolls import OpenRoll
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube.lists import get_nodes
 from rke2_acceptance.rolls.events import RollKind
@@ -90,6 +91,16 @@ def record_boots(ctx: HealthContext) -> dict[str, Boots]:
             ctx.measure_duration(f"reboot {name} {boot_id}")
         boots[name] = Boots(ctx.reboots.get(name, ()), list(changes.values()), bool(known_ids))
     return boots
+
+
+def was_restarted_by_roll(ctx: HealthContext, node: str, since: datetime) -> bool:
+    """Return whether the latest roll is changing the node, or has done so since that time."""
+    roll = ctx.roll or ctx.query(OpenRoll).find_latest()
+    progress = roll.nodes.get(node) if roll else None
+    if not (roll and progress and progress.latest):
+        return False
+    has_passed = progress.status is NodeStatus.PASSED and progress.latest.occurred_at > since
+    return has_passed or node in roll.reserved_nodes
 
 
 def list_planned_reboots(rolls: RollHistory) -> dict[str, list[datetime]]:

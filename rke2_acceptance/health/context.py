@@ -185,6 +185,9 @@ class HealthContext(Context):
         If an earlier run left a failure of the portion open, this run fails, so that a change of
         the inventory cannot clear it silently. `marks` are the codes, ids or causes of those.
         """
+        if self.cluster.is_undiscovered:
+            # Nothing is known about its parts, and the check is UNKNOWN anyway.
+            return
         self.facts.setdefault(LEFT_OUT, {})[portion] = reason
         failures = removed_parts.list_open_failures(self.history)
         failures = [row for row in failures if {row.code, row.id, row.cause}.intersection(marks)]

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from rke2_acceptance.inventory.preamble import BUNDLED_COMMAND_SUFFIX
 from rke2_acceptance.inventory.text import redact_start, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
@@ -45,6 +46,8 @@ T = TypeVar("T")
 
 _MAX_EXCERPT_LENGTH = 300
 _MAX_COMMAND_LENGTH = 140
+_MAX_ADVISED_COMMAND_LENGTH = 500
+_SEE_EVIDENCE: Final = Diagnose("the report has the whole command")
 _SUDO_COMMAND_NOT_FOUND = re.compile(r"(?m)^sudo: \S+: command not found$")
 _SUDO_REFUSED_PATTERN = re.compile(
     r"^(?:sudo: (?!unable to resolve host)|Sorry, user |sudo-rs: "
@@ -175,6 +178,18 @@ def format_request(request: Request) -> str:
     return f"{request.host}: `{command}`"
 
 
+def build_rerun_hint(request: HostCommand) -> Diagnose:
+    """Return the advice to repeat a command, which messages show only in a shortened form."""
+    command = request.command
+    if BUNDLED_COMMAND_SUFFIX in command:
+        # Any command of the bundle may be at fault, so look for a host that is overloaded.
+        return Diagnose(f"on {request.host}: uptime")
+    is_printable = command.isprintable() and len(command) <= _MAX_ADVISED_COMMAND_LENGTH
+    if request.secret or request.stdin or not is_printable:
+        return _SEE_EVIDENCE
+    return Diagnose(f"on {request.host}: {command}")
+
+
 def excerpt(text: str) -> str:
     """Return a sanitized, truncated and quoted piece of a host's output for a message."""
     start = str(text).strip()[: 16 * _MAX_EXCERPT_LENGTH].encode(errors="replace")
@@ -299,7 +314,7 @@ def parse_stdout(output: CommandResult, parse: Callable[[str], T], *, quote: boo
             output,
             f"the output of {_get_program_name(output)} could not be parsed",
             detail,
-            Diagnose("run the command manually and check its output"),
+            build_rerun_hint(output.request) if quote else _SEE_EVIDENCE,
         ) from None
 
 

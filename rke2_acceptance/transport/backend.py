@@ -15,7 +15,6 @@ from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoRespo
 from rke2_acceptance.transport.adaptation import adapt_command
 from rke2_acceptance.transport.errors import (
     READ_CAP_DESCRIPTION,
-    RUN_MANUALLY_HINT,
     build_command_error,
     to_printable_line,
 )
@@ -182,7 +181,7 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
         error = next(filter(_SUDO_ERROR.match, result.stderr_lines), None) if result.rc else None
         if error is None:
             return None
-        hint: str = RUN_MANUALLY_HINT
+        hint = ""
         if "unknown user" in error or "does not exist" in error:
             hint = Fix("name an account that exists there, in host.sudo() or testinfra_hosts")
         elif _SUDO_DENIAL.search(error):

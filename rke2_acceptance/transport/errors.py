@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.inventory.text import join_lines, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.results import build_rerun_hint
 
 if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import HostCommand
@@ -14,7 +15,6 @@ if TYPE_CHECKING:
 _DEFAULT_MAX_LENGTH = 200
 
 READ_CAP_DESCRIPTION = "the read cap (limits.read_cap_bytes)"
-RUN_MANUALLY_HINT = Diagnose("run it by hand")
 
 
 def to_printable_line(raw_text: str | bytes, max_length: int = _DEFAULT_MAX_LENGTH) -> str:
@@ -132,7 +132,7 @@ def build_error_finding(error: Exception | str, where: str, cause: str = "") -> 
 
 
 def build_command_error(
-    request: HostCommand, problem: str, *details: str, hint: str = RUN_MANUALLY_HINT
+    request: HostCommand, problem: str, *details: str, hint: str = ""
 ) -> TransportError:
     """Return an error that names the host and the problem, with the command as a detail.
 
@@ -140,5 +140,9 @@ def build_command_error(
     """
     observed = f"{request.host}: a command {problem}"
     return TransportError(
-        observed, format_command(request.command), *details, where=request.host, hint=hint
+        observed,
+        format_command(request.command),
+        *details,
+        where=request.host,
+        hint=hint or build_rerun_hint(request),
     )

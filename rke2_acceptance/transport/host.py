@@ -17,7 +17,6 @@ from rke2_acceptance.queries.host.files import read_file_stat
 from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
 from rke2_acceptance.transport.backend import BastionBackend
 from rke2_acceptance.transport.errors import (
-    RUN_MANUALLY_HINT,
     CommandFailedError,
     TransportError,
     build_command_error,
@@ -66,7 +65,7 @@ def _unexpected_exit_error(result: CommandResult) -> TransportError:
     """Return the exception for a command whose exit code means neither yes nor no."""
     stderr = result.stderr_bytes.decode(errors="replace").strip()
     denied = "denied" in stderr or "not permitted" in stderr
-    hint = Fix("run it inside `with host.sudo():`") if denied else RUN_MANUALLY_HINT
+    hint = Fix("run it inside `with host.sudo():`") if denied else ""
     request = HostCommand(result.backend.hostname, result.command.decode(), 0)
     error = build_command_error(
         request, f"exited with status {result.rc}", to_printable_line(stderr), hint=hint

@@ -1,5 +1,6 @@
 """A node's boot explains one restart of each of its containers, and no more."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -75,3 +76,17 @@ def test_only_the_nodes_that_passed_a_reboot_roll_count_as_rebooted(kind, expect
     for event in roll.events:
         logged.add_event(event)
     assert list(list_planned_reboots(RollHistory({roll.id: logged}))) == expected
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("node", "count", "expected"), [("rke-cp01", 1, 0), ("rke-cp01", 3, 2), ("rke-cp02", 1, 1)]
+)
+def test_a_roll_explains_one_restart_of_a_static_pod_on_its_node(lab, node, count, expected):
+    roll = build_roll(("node-passed", "rke-cp01"))
+    progress = roll.nodes["rke-cp01"]
+    progress.latest = replace(progress.latest, at=datetime.now(UTC))
+    status = {"status": {"containerStatuses": [container("etcd", count)]}}
+    restarted = merge("Pod", status, namespace="kube-system", name=f"etcd-{node}")
+    lab.run("H17", ago=timedelta(hours=1))
+    assert lab.run("H17", restarted, roll=roll).value("container_restarts") == expected

@@ -136,7 +136,7 @@ def test_volumes(health: HealthContext) -> None:
 
 @check("H21")
 def test_webhooks(health: HealthContext) -> None:
-    """Every required admission webhook has a ready endpoint and a valid CA."""
+    """Every required admission webhook can be called, and has a valid CA."""
     require_health_check(health)
 
 
@@ -232,7 +232,7 @@ def test_kernel_tables(health: HealthContext) -> None:
 
 @check("H41")
 def test_devices(health: HealthContext) -> None:
-    """RAID arrays and bonds are complete, and network interfaces have few errors."""
+    """RAID arrays and bonds are complete, disks have no errors, and interfaces have few."""
     require_health_check(health)
 
 

@@ -18,6 +18,8 @@ T = TypeVar("T")
 
 RESULTS: Final = "results"
 """The key in a check's `facts` that holds its findings."""
+VERSIONS: Final = "rke2_versions"
+"""The key in a check's `facts` that holds the distinct versions of the kubelets."""
 LEFT_OUT: Final = "left_out"
 """The key in a check's `facts` that gives the reason for each portion that it left out."""
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from contextlib import suppress
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
@@ -16,13 +17,16 @@ from rke2_acceptance.components.nodes.certificates import (
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.access import Rke2Paths
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
-from rke2_acceptance.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.queries.host.units import Units, get_rke2_unit_name, parse_start_time
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import (
+    ParseError,
     Unknown,
     require_executed,
     require_known,
@@ -33,7 +37,6 @@ from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
-    from datetime import datetime
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Node
@@ -204,7 +207,7 @@ def _check_renewable(
     days = _count_days(ctx, expiry)
     _record_days_remaining(ctx, node.name, days, ctx.limits.certificate_fail_days)
     if level := _get_level(ctx, expiry):
-        yield Finding(
+        finding = Finding(
             f"{name} {_describe_expiry(ctx, expiry)}",
             code=code,
             where=node.name,
@@ -212,6 +215,45 @@ def _check_renewable(
             urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
             fix=_list_renewal_steps(ctx, node, expiry),
             cause=f"certificates {node.name}",
+        )
+        if started := _find_futile_restart(ctx, node, finding.id, expiry):
+            finding = finding.copy_with(
+                details=(f"RKE2 started at {started:%Y-%m-%d %H:%M}Z, and did not renew it.",),
+                fix=tuple(_list_rotation_steps(ctx, node, code)),
+            )
+        yield finding
+
+
+def _find_futile_restart(
+    ctx: HealthContext, node: Node, finding_id: str, expiry: datetime
+) -> datetime | None:
+    """Return when RKE2 started, if that was after the expiry or after a restart was advised."""
+    due = expiry
+    if (earlier := ctx.history.findings.get(finding_id)) and earlier.since:
+        advised = max(datetime.fromisoformat(earlier.since), expiry - _OLD_RENEWAL_PERIOD)
+        due = min(due, advised)
+    if due < ctx.now:
+        with suppress(InconclusiveError, ParseError):
+            started = parse_start_time(ctx.query(Units).rke2_in_utc(node).started or "")
+            return started if started > due else None
+    return None
+
+
+def _list_rotation_steps(ctx: HealthContext, node: Node, code: str) -> Iterator[str]:
+    """Yield the steps that replace a certificate which a restart has not renewed."""
+    if ctx.cluster.has(Part.RANCHER_PROVISIONED):
+        yield "Use Rotate Certificates in Rancher."
+    else:
+        unit = get_rke2_unit_name(node)
+        yield "Rotate the certificates, on one node at a time."
+        yield f"on {node.name}: sudo systemctl stop {unit}"
+        yield ctx.query(Installation).format_command(node, "certificate rotate")
+        yield f"on {node.name}: sudo systemctl start {unit}"
+    if code == "H2.expiry":
+        # RKE2 caches this certificate in both places (rancher/rke2#4372, k3s-io/k3s#3144).
+        yield (
+            "If it stays, delete the Secret kube-system/rke2-serving, move "
+            "server/tls/dynamic-cert.json out of the data directory, and restart RKE2."
         )
 
 

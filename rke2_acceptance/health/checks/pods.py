@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.applylog.health.history import DAY, find_previous_reading
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import is_recent, needs_api
-from rke2_acceptance.health.boots import Boots, record_boots
+from rke2_acceptance.health.boots import Boots, record_boots, was_restarted_by_roll
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.resources import measure_growth_since_boot
 from rke2_acceptance.health.sandboxes import check_sandboxes, find_blocking_events
@@ -231,6 +231,9 @@ def _count_restarts(ctx: HealthContext, pod: PodSummary, boots: Boots) -> int:
         explained = 0
         if previous is None or previous.value != count:
             explained = boots.count_restarts(container, since, is_new=since > last_read)
+            # A start of RKE2 can restart a static pod whose manifest has not changed, as etcd's.
+            if not explained and pod.owner == "Node":
+                explained = int(was_restarted_by_roll(ctx, pod.node, since))
         counts.append(count)
         growth.append(ctx.measure_growth(name, count, started=started, explained=explained))
     # Release 0.2 counted each pod's highest count under its UID. That counter is continued for

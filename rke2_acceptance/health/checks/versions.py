@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import structs
 
+from rke2_acceptance.applylog.health.results import VERSIONS
 from rke2_acceptance.components.etcd.status import EtcdStatus, check_etcd_version_matches
 from rke2_acceptance.components.nodes.installation import Installation, normalize_version
 from rke2_acceptance.components.nodes.readiness import (
@@ -119,6 +120,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
     kubelets = {name: kubelet for name, kubelet in kubelets.items() if name not in ctx.skipped}
     versions = sorted(set(kubelets.values()))
     ctx.record(Measurement("kubelet_versions", len(versions), maximum=1))
+    ctx.facts[VERSIONS] = list(map(normalize_version, versions))
     if len(versions) > 1:
         message = f"the kubelets run {' and '.join(versions)}"
         yield _build_finding(

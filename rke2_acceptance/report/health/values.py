@@ -6,15 +6,36 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings, get_measurements
+from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import Level
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.queries.context import Measurement
 
 _BYTE_UNITS: Final = ("bytes", "KiB", "MiB", "GiB", "TiB")
 _SYMBOLS: Final = {"percent": "%", "seconds": "s", "hours": "h"}
+_ACRONYMS: Final = {
+    "api": "API",
+    "cpu": "CPU",
+    "dns": "DNS",
+    "oom": "OOM",
+    "pids": "PIDs",
+    "vip": "VIP",
+}
+# The noun and the state of each count whose minimum is the number of all such things.
+_SHARES: Final = {
+    "api_server_ready": ("API server", "ready"),
+    "available_replicas": ("replica", "available"),
+    "cilium_ready_pods": ("Cilium pod", "ready"),
+    "encrypting_servers": ("server", "encrypting Secrets"),
+    "etcd_members": ("etcd member", "answering"),
+    "etcd_members_with_leader": ("etcd member", "with a leader"),
+    "ready_nodes": ("node", "Ready"),
+}
 
 
 def get_status(record: GateRecord) -> str:
@@ -36,7 +57,8 @@ def format_number(value: float, unit: str) -> str:
 
 def format_name(measurement: Measurement) -> str:
     """Return the name of a measurement as words."""
-    return to_single_line(measurement.name.replace("_", " "))
+    words = measurement.name.split("_")
+    return to_single_line(" ".join(_ACRONYMS.get(word, word) for word in words))
 
 
 def format_limit(measurement: Measurement) -> str:
@@ -53,6 +75,28 @@ def format_measurement(measurement: Measurement) -> str:
     """Return the name, the value and the limit, such as `disk free 62 % (min 10 %)`."""
     value, limit = format_number(measurement.value, measurement.unit), format_limit(measurement)
     return f"{format_name(measurement)} {value}" + (f" ({limit})" if limit else "")
+
+
+def describe_count(group: Sequence[Measurement]) -> str:
+    """Return a phrase such as `3 of 3 API servers ready`, or "" unless the group counts things."""
+    first = group[0]
+    if first.name in _SHARES:
+        noun, state = _SHARES[first.name]
+        count = round(sum(item.value for item in group))
+        total = round(sum(item.minimum or 0 for item in group))
+        return f"{count} of {format_count(total, noun)} {state}"
+    if first.name == "kubelet_versions" and first.value == 1:
+        return "all kubelets have the same version"
+    name = format_name(first)
+    if first.unit or not name.endswith("s") or is_beyond_limit(first):
+        return ""
+    if not any(item.value for item in group):
+        return f"no {name}"
+    # With several subjects or an upper limit, the value that is closest to the limit says more.
+    if group[1:] or first.maximum not in {None, first.minimum}:
+        return ""
+    noun = name.removesuffix("s") if first.value == 1 else name
+    return f"{format_number(first.value, '')} {noun}"
 
 
 def compute_margin(measurement: Measurement) -> float:

@@ -14,6 +14,7 @@ from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values
 from rke2_acceptance.report.health.cards import build_health_cards
+from rke2_acceptance.report.health.overview import describe_cluster
 from rke2_acceptance.report.left_out import format_left_out, list_left_out, summarize_left_out
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
@@ -48,6 +49,11 @@ class HealthScreen(Screen):
         warnings = [
             card for card in cards if card.status is CardStatus.WARN and card not in summary.cards
         ]
+        overview = describe_cluster(self._run.cluster, summary.records)
+        if overview and self._verbose >= 0:
+            self._write(
+                textwrap.wrap(overview, layout.get_terminal_width(), break_on_hyphens=False)
+            )
         if self._verbose == 0 and summary.records:
             self._write(
                 map(_format_row, summary.records) if passed else _format_totals(summary.records)
@@ -92,7 +98,10 @@ def _format_row(record: GateRecord) -> str:
         more = f" (and {len(warnings) - 1} more)" if warnings[1:] else ""
         row = margin + to_single_line(warnings[0].headline)
         return layout.truncate_text(row, layout.get_terminal_width() - len(more)) + more
-    readings = [values.format_measurement(group[0]) for group in values.group_measurements(record)]
+    readings = [
+        values.describe_count(group) or values.format_measurement(group[0])
+        for group in values.group_measurements(record)
+    ]
     while readings[1:] and len(margin + ", ".join(readings)) > layout.get_terminal_width():
         readings.pop()
     text = ", ".join(readings) or to_single_line(record.title or "").removesuffix(".")

@@ -208,7 +208,8 @@ class Screen:
         if self._verbose >= 0:
             self._write(layout.wrap_text("", redact(f"{cluster} | {selection} | {responsible}")))
             # Show the inventory and the reports directory if the command line does not show them.
-            implicit = ("(from --" not in source, str(self._config.option.reports).startswith(".."))
+            is_named = "(from --" in source or run.cluster.discovered
+            implicit = (not is_named, str(self._config.option.reports).startswith(".."))
             self._write(
                 line
                 for line, is_implicit in zip(header_lines, implicit, strict=True)

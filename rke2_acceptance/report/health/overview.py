@@ -1,0 +1,33 @@
+"""The sentence with which a health run says what it has checked."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.health.results import VERSIONS
+from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.inventory.text import format_count, format_first_names
+from rke2_acceptance.report.findings import as_list
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+def describe_cluster(cluster: Cluster, records: Iterable[GateRecord]) -> str:
+    """Return the version, the CNI and the nodes, as far as this run knows them."""
+    if cluster.is_undiscovered or cluster.is_partial:
+        return ""
+    versions = [str(item) for record in records for item in as_list(record.facts.get(VERSIONS))]
+    product = f"RKE2 {format_first_names(versions, 3)}" if versions else "RKE2"
+    if cluster.network.cni is not Cni.OTHER:
+        product += f" with {cluster.network.cni.capitalize()}"
+    groups = []
+    for role, nodes in (("server", cluster.control_planes), ("agent", cluster.workers)):
+        if nodes:
+            names = format_first_names([node.name for node in nodes], 3)
+            groups.append(f"{format_count(len(nodes), role)} ({names})")
+    return to_single_line(f"{product} on {' and '.join(groups)}")

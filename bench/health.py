@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import argparse
+import json
 import sys
 from statistics import median
 from typing import TYPE_CHECKING, Final
+from unittest.mock import patch
 
 from bench.command import run_suite
 from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
+from rke2_acceptance.health.examination.examine import examine_nodes
+from rke2_acceptance.health.examination.log_reader import build_log_requests
 from rke2_acceptance.health.registry import list_run_checks
 from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.queries.prefetch import prefetch
@@ -17,10 +21,14 @@ from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from bench.lab_testbed import BenchLab
     from bench.relay import RelayProcess
+    from rke2_acceptance.inventory.cluster import Node
 
 _MAX_ROUND_TRIPS: Final = 15
+_MAX_EXAMINATION_ROUNDS: Final = 4
 
 
 def main() -> int:
@@ -32,13 +40,41 @@ def main() -> int:
     smallest = min(options.nodes)
     with start_bench_lab(smallest, 0.0, "g") as (lab, relay):
         round_trips = _count_round_trips(lab, relay, options.rounds)
+        logs_read, _ = _count_logs_and_rounds(lab, ())
+        _, added_rounds = _count_logs_and_rounds(lab, lab.cluster.control_planes[1:2])
     rows = [(f"Round trips of the prefetch on {smallest} nodes, once connected", f"{round_trips}")]
+    rows.append(("Logs that a healthy run reads", f"{logs_read}"))
+    rows.append(("Rounds of requests that the examination of a server adds", f"{added_rounds}"))
     for nodes in options.nodes:
         seconds = _measure_duration(nodes, options.rounds)
         rows.append((f"Duration on {nodes} nodes", f"{seconds:.1f} s"))
     print(format_markdown_table(["Health run", "Result"], rows))
-    goal = f"the prefetch of a health run takes at most {_MAX_ROUND_TRIPS} round trips"
-    return report_goals([goal] if round_trips > _MAX_ROUND_TRIPS else [])
+    goals = {
+        f"the prefetch of a health run takes at most {_MAX_ROUND_TRIPS} round trips": round_trips
+        <= _MAX_ROUND_TRIPS,
+        "a healthy run reads no log of RKE2 or of its components": logs_read == 0,
+        f"a failed node adds at most {_MAX_EXAMINATION_ROUNDS} rounds of requests": added_rounds
+        <= _MAX_EXAMINATION_ROUNDS,
+    }
+    return report_goals([goal for goal, is_met in goals.items() if not is_met])
+
+
+def _count_logs_and_rounds(lab: BenchLab, failed: Sequence[Node]) -> tuple[int, int]:
+    """Break these nodes, and return the logs that health reads and the examination's rounds."""
+    assert lab.control is not None
+    scenario = lab.folder / "failed-nodes.yaml"
+    faults = [{"start-fails": node.name} for node in failed]
+    scenario.write_text(json.dumps({"name": "failed nodes", "faults": faults}), "utf-8")
+    lab.control({"scenario": str(scenario)})
+    cluster = lab.cluster
+    client = RemoteClient(cluster, BastionTransport(cluster))
+    prefetch(client, list_run_checks(cluster, [check.id for check in CHECKS]), include_secrets=True)
+    with patch.object(client, "_send_in_parallel", wraps=client._send_in_parallel) as send:
+        examine_nodes(cluster, client, failed)
+    logs = [log for node in cluster.nodes for log in build_log_requests(cluster, node).values()]
+    logs_read = sum(client.get_cached(log) is not None for log in logs)
+    client.close()
+    return logs_read, send.call_count
 
 
 def _count_round_trips(lab: BenchLab, relay: RelayProcess, rounds: int) -> int:

@@ -14,6 +14,7 @@ from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.health_checks import find_check
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Level, mentions_all, split_into_findings
 from rke2_acceptance.queries.prefetch import RefreshingClient
 from rke2_acceptance.queries.results import Unknown
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 _NODE_FAILURE_CODES: Final = frozenset(
     {
-        *("H8.no-leader", "H10.quorum", "H10.stopped", "H10.unresponsive"),
+        *("H8.no-leader", "H10.quorum", "H10.stopped", "H10.unreachable", "H10.unresponsive"),
         *("H13.runtime", "H13.stopped", "H16.heartbeat", "H16.missing", "H16.not-ready"),
         *("H34.unreachable", "H35.down", "H35.not-ready"),
     }
@@ -53,7 +54,9 @@ class Examiner:
         """Add the explanations of the nodes that the error is about to the attempt's facts."""
         findings = split_into_findings(error)
         if attempt.gate.examines_nodes:
-            explanations = self._examine_for_gate(attempt, findings)
+            explanations = self._examine_for_gate(
+                attempt, findings, is_inconclusive=isinstance(error, InconclusiveError)
+            )
         elif find_check(attempt.gate.id):
             explanations = self._examine_for_health(findings)
         else:
@@ -130,7 +133,7 @@ class Examiner:
         return []
 
     def _examine_for_gate(
-        self, attempt: GateAttempt, findings: Sequence[Finding]
+        self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool = False
     ) -> list[Explanation]:
         """Explain the gate's own node, or else the servers and the nodes that its findings name.
 
@@ -144,7 +147,10 @@ class Examiner:
         suspects = [attempt.node] if attempt.node else named
         servers = () if attempt.node else cluster.control_planes
 
-        def has_failed(node: Node, state: NodeState) -> bool:
+        def has_failed(node: Node, state: NodeState | None) -> bool:
+            if state is None:
+                # The card of an inconclusive gate already says which host does not answer.
+                return node in suspects and not is_inconclusive
             if not state.has_started:
                 # During a bring-up, the later servers have not been set up yet.
                 return node in suspects or state.unit.enabled or state.unit.active != "inactive"
@@ -155,5 +161,6 @@ class Examiner:
             return state.registered is None or (must_be_ready and not state.registered.is_ready)
 
         nodes = dict.fromkeys([*suspects, *servers])
-        client = RefreshingClient(self.run.client)
+        # Refreshing would repeat a login that has just been refused or has timed out.
+        client = self.run.client if is_inconclusive else RefreshingClient(self.run.client)
         return examine_nodes(cluster, client, nodes, has_failed=has_failed)

@@ -14,6 +14,7 @@ breaking:
   certificates-end: {finds: H1.expiry}
   unit-restarted: {finds: H13.restarts, after_a_healthy_run: true}
   server-stopped: {finds: H13.stopped, parameters: rke-cp02}
+  start-fails: {finds: H13.stopped, parameters: rke-cp02}
   server-disabled: {finds: H13.disabled, parameters: rke-cp02}
   supervisor-down: {finds: H2.unknown, parameters: rke-cp02}
   applied-control-planes: {finds: H16.missing, parameters: 2}

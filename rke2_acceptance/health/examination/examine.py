@@ -33,7 +33,7 @@ def examine_nodes(
     nodes: Iterable[Node],
     *,
     limit: int = MAX_NODES,
-    has_failed: Callable[[Node, NodeState], bool] = lambda _node, _state: True,
+    has_failed: Callable[[Node, NodeState | None], bool] = lambda _node, _state: True,
 ) -> list[Explanation]:
     """Return an explanation for each failed node. It says so if the node was not examined.
 
@@ -42,7 +42,8 @@ def examine_nodes(
         client: A `BatchClient`.
         nodes: The nodes. The servers among them are examined first.
         limit: How many of them may be contacted.
-        has_failed: Returns whether a node in this state needs an explanation.
+        has_failed: Returns whether a node in this state needs an explanation. The state is None
+            if it is not known.
     """
 
     def collect(node: Node, source: Client) -> Evidence | None:
@@ -57,6 +58,8 @@ def examine_nodes(
             evidence = collect(node, client)
             return explain_node(node, evidence) if evidence else None
         except InconclusiveError as error:
+            if not has_failed(node, None):
+                return None
             reason = summarize_reason(error)
         except Exception as error:
             # An examination must never change a verdict. The message might quote a log.
@@ -68,5 +71,9 @@ def examine_nodes(
     omitted = f"its logs were not read, because {MAX_NODES} other nodes were examined first"
     return [
         *filter(None, map(examine, ordered[:limit])),
-        *(Explanation(node.name, examined=(omitted,)) for node in ordered[limit:]),
+        *(
+            Explanation(node.name, examined=(omitted,))
+            for node in ordered[limit:]
+            if has_failed(node, None)
+        ),
     ]

@@ -35,6 +35,7 @@ _PROGRAMS: Final = {
     Log.API_SERVER: ("the API server", "`kube-apiserver-arg`"),
 }
 """The program that writes each log, and where its flags are set."""
+_KUBELET_ERRORS: Final = ('"command failed"', "Error: failed to parse kubelet", "kubelet exited")
 _REJOIN: Final = (
     "The other members have quorum, so this server can join again: take a snapshot on another "
     "server, run rke2-killall.sh on this one, and delete its Node, which removes its member. Move "
@@ -64,7 +65,7 @@ def explain_node(node: Node, evidence: Evidence) -> Explanation:
         *_describe_closed_ports(evidence.ports),
         *unread,
     ]
-    if not lines:
+    if all(line.strength is Strength.EFFECT for line in lines):
         examined.append(_describe_stop(evidence) or NO_CAUSE)
     suspicion = next(_list_suspicions(node, evidence, lines), _Suspicion())
     distances: dict[Log, int] = {}
@@ -145,30 +146,35 @@ def _list_suspicions(
 ) -> Iterator[_Suspicion]:
     """Yield the possible causes, the one with the best evidence first."""
     unit = evidence.state.unit
-    best = lines[0] if lines else None
+    best = next((line for line in lines if line.strength is not Strength.EFFECT), None)
     if best and best.cause and best.strength < Strength.SYMPTOM:
         yield _interpret_line(best, evidence)
     if violations := evidence.violations[:_MAX_VIOLATIONS]:
         fix = dict.fromkeys(step for finding in violations for step in finding.fix)
-        yield _Suspicion("RKE2 cannot run as this node with these settings", tuple(fix))
+        yield _Suspicion(
+            "what was found on the host keeps RKE2 from running as this node", tuple(fix)
+        )
     if best and best.strength is Strength.EXIT:
         yield _interpret_line(best, evidence)
     if not best and unit.load == "loaded" and _describe_stop(evidence):
         start = f"{'sudo ' if node.login.sudo else ''}systemctl start {unit.name}"
         yield _Suspicion(fix=(f"Find out whether it is meant to be off. If not, run `{start}`.",))
-    if _is_filtered(evidence.ports):
+    ports = {} if isinstance(evidence.ports, Unknown) else evidence.ports
+    if _is_filtered(ports):
         yield _Suspicion(
             "a firewall blocks ports that it needs, because other ports of that host answer",
             ("Open those ports between this node and the servers.",),
         )
+    if not best and ports and TcpResult.OPEN not in ports.values():
+        yield _Suspicion("the servers are down, or this node is cut off from them")
     if best:
         yield _interpret_line(best, evidence)
 
 
-def _is_filtered(ports: Mapping[str, TcpResult] | Unknown) -> bool:
+def _is_filtered(ports: Mapping[str, TcpResult]) -> bool:
     """Return whether a host accepts connections on one port and is unreachable on another."""
     results_by_host: dict[str, set[TcpResult]] = {}
-    for target, result in () if isinstance(ports, Unknown) else ports.items():
+    for target, result in ports.items():
         results_by_host.setdefault(target.rpartition("/")[0], set()).add(result)
     return any(
         TcpResult.OPEN in results and results & {TcpResult.TIMED_OUT, TcpResult.NO_ROUTE}
@@ -178,7 +184,9 @@ def _is_filtered(ports: Mapping[str, TcpResult] | Unknown) -> bool:
 
 def _interpret_line(line: DecisiveLine, evidence: Evidence) -> _Suspicion:
     """Return the meaning and the repair of a decisive line."""
-    program, settings = _PROGRAMS[line.log]
+    # The kubelet writes to RKE2's journal until it has opened its own log.
+    is_from_kubelet = line.log is Log.JOURNAL and line.quote.startswith(_KUBELET_ERRORS)
+    program, settings = _PROGRAMS[Log.KUBELET if is_from_kubelet else line.log]
     cause = line.cause
     if cause is None and line.strength is Strength.EXIT:
         return _Suspicion(f"{program} exits with the quoted error, for which no repair is known")
@@ -188,5 +196,6 @@ def _interpret_line(line: DecisiveLine, evidence: Evidence) -> _Suspicion:
     fix = [cause.repair.format(unit=unit, settings=settings)]
     if cause.needs_rejoin:
         fix.append(_REJOIN if evidence.peers_have_quorum else _NO_REJOIN)
-    meaning = f"{cause.meaning.format(program=program)} (see {cause.source})"
+    report = f" (as in {cause.source})" if "#" in cause.source else ""
+    meaning = cause.meaning.format(program=program) + report
     return _Suspicion(meaning, tuple(fix), cause.diagnose)

@@ -72,6 +72,7 @@ class KnownLines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     harmless: Patterns
     waiting: Patterns
+    lasting: Patterns
     pointers: dict[Log, Patterns]
     progress: dict[Log, Patterns]
     causes: dict[str, KnownCause]

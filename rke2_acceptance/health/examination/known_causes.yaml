@@ -3,17 +3,19 @@
 # Each pattern is a regular expression, and is searched for in a line's text in lower case, without
 # its time, its level and its backslashes. The first cause that matches a line wins, so specific
 # causes come before general ones. A source is a GitHub issue, or a repository and a file in it.
+# The meanings and repairs are model-written from these sources, and were not tried on RKE2.
 
 # These lines say nothing about this node's failure, whatever error they contain.
 harmless:
   # They are about other machines, or about workloads.
   - 'tls handshake error from|sending http\S* \d+ response|unable to authenticate the request'
-  - '^rejected connection|unable to verify (password|hash) for node|proxy error: write failed'
+  - 'unable to verify (password|hash) for node|proxy error: write failed'
   - 'pod="(?!kube-system/|calico-system/)|,namespace:(?!kube-system|calico-system)'
+  - '^"?pullimage (?!.*(rancher|pause))|certificate \S+ will expire|sending 5\d\d response'
   - 'mountvolume|unmountvolume|orphaned pod|probe failed|execsync|nameserver limits'
   - 'openapi|metrics\.k8s\.io|failed to process config|error syncing ''|failed to sync etcd snapshots'
   # Every start prints them.
-  - '^\+ |^running |^flag |has been deprecated|not running in cis|failed to get unit file state'
+  - '^\+ (?!.*nm-cloud-setup)|^running |^flag |has been deprecated|not running in cis|failed to get unit file state'
   - 'failed to load runtime image \S+ from tarball|found invalid file under data directory'
   - 'does not include a ca hash|^unknown flag \S+ found in|^modprobe: |failed to load kernel module'
   - 'failed to set sysctl|left-over process|remains running after|usually indicates unclean'
@@ -22,13 +24,17 @@ harmless:
   - 'failed to read data from checkpoint|may not have completed yet|pleg has yet to be successful'
   - 'skipping api |failed to check if we have separate container filesystem|flexvolume'
   - 'runtimeconfig from runtime service|unable to find data in memory cache" mountpoint'
+  - 'failed to get the info of the filesystem|\.docker/config\.json|not found in tarball'
+  - 'failed to set rlimit|failed to get the kubelet''s cgroup|could not construct pre-rendered'
+  - 'found stale data, removed|unable to remove old endpoints|failed to reload cni configuration'
   # etcd recovers from these, or prints them whenever it is busy.
   - '^repair(ing|ed)|snap file is corrupt|failed to read a snap file|^request stats|^trace\['
   - '^apply request took too long|check file permission|failed to (detect|update) storage'
   # They only accompany the line that has the cause.
   - '^\[signal sig|^unexpected fault address|^failed to start (rke2|k3s|rancher|lightweight)'
   - 'failed with result ''(?!oom-kill)|process exited, code=exited, status=\d\d?/|service failed\.$'
-  - 'entered failed state|start request repeated too quickly'
+  - 'entered failed state|start request repeated too quickly|finished without leader elect'
+  - 'shutdown request received$|context canceled["}]*$|server stopped$|server closed$'
 
 # These lines only say that something else is not up. They count only if they have a known cause.
 waiting:
@@ -42,8 +48,8 @@ waiting:
   - 'failed to get (recorded learner|apiserver address|etcd client urls)|datastore is not started'
   - 'remotedialer|failed to connect to proxy|error writing ping|tunnel (server|endpoints|authorizer)'
   - '^(kubelet|containerd) exited: (exit status \d+|<nil>|signal: terminated)$'
-  - 'shutdown request received(: context canceled)?$|context canceled"?$|use of closed network conn'
-  - 'nodes? "[^"]*" not found|nodes have not yet been read|update node status exceeds retry count'
+  - '^rejected connection|server is not ready$|not an metav1\.status|use of closed network conn'
+  - 'nodes? "[^"]*" not found|have not yet been read|update node status exceeds retry count'
   - 'network plugin returns error|cni plugin not initialized|no network config found'
   - 'crashloopbackoff|code = notfound|failed (creating a|to get status for|deleting a) (mirror )?pod'
   - 'failed to (list|watch) \*|"failed to watch"|unable to write event|watch of \S+ ended'
@@ -51,7 +57,13 @@ waiting:
   - 'unable to handle the request|polling for api server|waiting for (control-plane node|apiserver)'
   - 'failed to publish local member|etcdserver: (request timed out|leader changed|server stopped)'
   - 'handler timeout|post-timeout activity|stats" err=|container stats|from failed (dial|health)'
+  - 'timed out waiting for (the condition|read index)|failed to initialize csinode'
   - 'rpc not supported for learner|learner member which is in sync|object has been modified'
+
+# No wait ends these errors, so a line that has one counts even if it is among those above.
+lasting:
+  - 'x509: |bad certificate|does not match any of|unauthorized|provide credentials|permission denied'
+  - 'no such host|no route to host|network is unreachable|proxyconnect|unknown service runtime'
 
 # These lines of the journal say in which log the cause is, the most definite one first.
 pointers:
@@ -78,11 +90,16 @@ causes:
     source: rancher/rke2-docs:docs/install/requirements.md
     is_logged_once: true
   disk-full:
-    match: ['no space left on device', 'disk quota exceeded']
+    match: ['no space left on device', 'disk quota exceeded', 'not enough space', 'disk is full']
     meaning: a file system that {program} writes to has no space or no inodes left
     diagnose: sudo df -h /var/lib/rancher/rke2 /var/log
     repair: Free or add space. Delete nothing in server/db, which holds etcd's data and snapshots.
     source: kairos-io/kairos#2682
+  read-only:
+    match: ['/(var|etc|run|opt|proc|sys)/\S+: read-only file system']
+    meaning: a file system that {program} writes to is read-only
+    repair: Look for disk errors in the kernel's log, and repair the file system before you make it writable. In a container, the quoted path must be mounted writable.
+    source: gardener/machine-controller-manager#312
   memory-too-small:
     match: ['reclaim resources: .*res: (memory|cpu)']
     meaning: the host has too little memory or CPU for the kubelet to admit a system pod
@@ -107,6 +124,17 @@ causes:
     match: ['rke2-(agent|server) is running!']
     meaning: rke2-server and rke2-agent were both started on this host
     repair: Stop and disable the unit of the role that this node should not have.
+    source: rancher/rke2:bundle/lib/systemd/system/rke2-server.service
+  cloud-setup:
+    match: ['^\+ .*is-enabled --quiet nm-cloud-setup']
+    other_line: 'control process exited|^\+ exit 1'
+    meaning: the unit refuses to start while nm-cloud-setup is enabled, which breaks the pod network
+    repair: Disable nm-cloud-setup.service and nm-cloud-setup.timer, and reboot.
+    source: rancher/rke2#1670
+  binary-missing:
+    match: ['failed (at step exec spawning|to locate executable) \S*(rke2|k3s)', 'main process exited.*203/exec']
+    meaning: systemd cannot execute the program that the unit names
+    repair: Check that its disk is mounted and allows execution, or install the same version of RKE2 again.
     source: rancher/rke2:bundle/lib/systemd/system/rke2-server.service
   cgroup-v1:
     match: ['not run on a host using cgroup v1']
@@ -138,12 +166,6 @@ causes:
     meaning: AppArmor is on, but apparmor_parser is not installed, so no container starts
     repair: Install the package with apparmor_parser, and restart {unit}.
     source: rancher/rke2#1773
-  iptables-missing:
-    match: ['"ip6?tables": executable file not found']
-    meaning: iptables is not installed, and the CNI needs it for host ports
-    repair: Install the package iptables or xtables-nft.
-    source: rancher/rke2-docs:docs/known_issues.md
-    is_symptom: true
   execution-blocked:
     match: ['(fork/exec|^exec) \S+: (exec format error|permission denied|operation not permitted)']
     meaning: the host refuses to execute one of RKE2's programs
@@ -175,6 +197,17 @@ causes:
     repair: Rebuild the template in agent/etc/containerd from this release's, or move it aside, which drops what it adds. Without a template, check registries.yaml. Then restart {unit}.
     source: k3s-io/k3s#4571
     is_logged_once: true
+  containerd-damaged:
+    match: ['^panic: .*(page|freelist)', 'metadata.*invalid database', 'failed to recover state']
+    logs: [containerd]
+    meaning: containerd's own database is damaged
+    repair: Run rke2-killall.sh, which stops all pods of this node, move agent/containerd aside, and start {unit}. It then has to pull or import its images again.
+    source: k3s-io/k3s#3814
+  selinux:
+    match: ['/proc/\S*attr/\w+: (invalid argument|permission denied)']
+    meaning: the host's SELinux or AppArmor policy keeps containers from starting
+    repair: With SELinux, install the packages container-selinux and rke2-selinux, and reboot. Otherwise look for denials in the audit log.
+    source: rancher/rke2-docs:docs/security/selinux.md
   overlayfs:
     match: ['snapshotter cannot be enabled', 'does not support d_type', 'failed to mount rootfs.*invalid arg']
     meaning: the file system of RKE2's data directory does not support overlayfs
@@ -185,14 +218,14 @@ causes:
     match: ['failed to get runtime image']
     meaning: RKE2's runtime image is in no local archive and cannot be pulled from the registry
     repair: Check the registry's address, scheme, CA and credentials in registries.yaml, and the host's DNS and proxy. Without a registry, put this version's archive into agent/images.
-    source: rancher/rke2#4744
+    source: rancher/rke2:pkg/bootstrap/bootstrap.go
   system-image:
     match:
       - 'failed to get sandbox image'
       - '(failed to pull( and unpack)?|back-off pulling) image "\S*(hardened-(etcd|kubernetes)|pause)'
     meaning: an image that the static pods need is not on the host and cannot be pulled
     repair: Check registries.yaml, DNS and the proxy. Without a registry, put this version's archive into agent/images. Then restart {unit}.
-    source: rancher/rke2-docs:docs/install/airgap.md
+    source: rancher/k3os#431
 
   # Tokens, certificates and joining
 
@@ -217,10 +250,10 @@ causes:
     repair: Use port 9345 in `server` and behind the load balancer, and restart {unit}.
     source: rancher/rke2#165
   token-rejected:
-    match: ['/v1-(rke2|k3s)/\S+ 401 unauthorized', '(from server|configuration|bootstrap|preparing server).*not authorized']
+    match: ['/v1-(rke2|k3s)/\S+ 401 unauthorized', '(from server|configuration|bootstrap|preparing server).*(not authorized|401:? unauthorized)']
     meaning: the servers reject the node's token
     repair: Copy `token` from server/node-token on a running server, and restart {unit}.
-    source: FootprintAI/Containarium#1446
+    source: k3s-io/k3s:pkg/clientaccess/token.go
   server-url:
     match: ['only https:// urls are supported', 'invalid server url', '--server is required']
     meaning: '`server` is missing or is not an https:// URL'
@@ -236,9 +269,9 @@ causes:
     meaning: a certificate is not valid yet, so this host's clock or its issuer's is wrong
     diagnose: date -u
     repair: Synchronize the clocks of this host and of the servers, and restart {unit}.
-    source: rancher/rke2#8379
+    source: k3s-io/k3s#5163
   certificate-expired:
-    match: ['certificate has expired']
+    match: ['^(?!.*webhook).*certificate has expired']
     meaning: a certificate has expired, or the host's clock is wrong
     diagnose: date -u
     repair: Check the clock, and restart RKE2 where the certificate is. If that does not renew the one on port 9345, delete the Secret rke2-serving, move server/tls/dynamic-cert.json aside, and restart again. Leave the CA files alone.
@@ -313,6 +346,11 @@ causes:
     meaning: etcd admits no new member while one of its members is unreachable
     repair: Bring that member back first, and check ports 2379 and 2380 between the servers.
     source: rancher/rke2#5080
+  etcd-members-changed:
+    match: ['error validating peerurls']
+    meaning: etcd's members have changed since this server began to join
+    repair: Let no other server join meanwhile, and restart {unit}.
+    source: rancher/rke2#349
   etcd-other-cluster:
     match: ['cluster id mismatch']
     meaning: the servers' databases belong to different etcd clusters, as after a reset of one of them
@@ -357,15 +395,15 @@ causes:
     source: etcd-io/etcd:server/etcdserver/bootstrap.go
     needs_rejoin: true
   etcd-damaged-pages:
-    match: ['freepages: failed|invalid (freelist )?page|page \d+ already freed|page expected to be|^fatal error: fault']
-    logs: [etcd]
+    match: ['freepages: failed|invalid (freelist )?page|page \d+ already freed|page expected to be']
+    logs: [journal, etcd]
     meaning: *damaged
     repair: *check-disk
     source: rancher/rke2#5094
     needs_rejoin: true
   etcd-panic-on-opening:
     match: ['^panic: .*(out of range|page)|^fatal error: fault']
-    other_line: 'startembeddedtemporary|starting temporary etcd|go\.etcd\.io/bbolt'
+    other_line: 'startembeddedtemporary|go\.etcd\.io/(bbolt|etcd/server)|^\[signal sigbus'
     logs: [journal, etcd]
     meaning: *damaged
     repair: *check-disk
@@ -414,12 +452,6 @@ causes:
     meaning: a state file of the kubelet is damaged, or was written under another CPU or memory policy
     repair: Drain the node, move that state file out of /var/lib/kubelet, and restart {unit}.
     source: kubernetes/kubernetes#95041
-  static-pod-manifest:
-    match: ['could not process manifest file']
-    meaning: the kubelet cannot read the manifest of a static pod
-    repair: Correct the settings from which RKE2 writes it, or move a foreign file out of agent/pod-manifests.
-    source: kubernetes/kubernetes:pkg/kubelet/config/file.go
-    is_symptom: true
   profile:
     match: ['invalid value provided for --profile', 'must be true when using --profile']
     meaning: this version does not accept the `profile`, or another setting contradicts it
@@ -439,13 +471,18 @@ causes:
     match: ['yaml: (line \d+|unmarshal errors|mapping values|found |did not find|control char)']
     meaning: a file that {program} reads is not valid YAML
     repair: Correct the quoted line. If no file is named, it is in config.yaml, a drop-in or registries.yaml.
-    source: rancher/rke2:pkg/cli/cmds/root.go
+    source: rancher/rke2#4744
     when: fatal
   datastore:
     match: ['creating storage endpoint']
     meaning: RKE2 cannot open its external or SQLite datastore
     repair: Check the database, and the address, credentials and certificates in the `datastore-` settings.
     source: rancher/rke2-docs:docs/datastore/external.md
+  file-is-directory:
+    match: ['/rancher/\S+: is a directory']
+    meaning: there is a directory where {program} expects a file
+    repair: Move the quoted directory aside, and restart {unit}.
+    source: harvester/harvester#6211
   file-missing:
     match: ['(open|stat) /\S+: no such file or directory']
     meaning: a file that {program} needs is missing
@@ -456,7 +493,7 @@ causes:
   # Symptoms, the most telling one first
 
   etcd-peers-unreachable:
-    match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):(2380|2379): (connect: (no route|connection|network)|i/o timeout)']
+    match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):(2380|2379): (connect: (no route|connection|network)|i/o timeout)', 'prober detected unhealthy status (eof|read)']
     meaning: this server cannot reach the etcd of another server
     repair: Start the other servers, and check that ports 2379 and 2380 are open between them. Do not remove a member or reset the cluster.
     source: k3s-io/k3s#3651
@@ -465,7 +502,7 @@ causes:
     match: ['slow fdatasync', 'overloaded likely from slow disk']
     meaning: the disk is too slow for etcd
     repair: Take other load off that disk, or give etcd a faster one.
-    source: etcd-io/etcd#15247
+    source: k3s-io/k3s#2853
     is_symptom: true
   runtime-unresponsive:
     match: ['pleg was last seen active', 'container runtime is down', 'container runtime sanity check failed']
@@ -474,9 +511,9 @@ causes:
     source: k3s-io/k3s#497
     is_symptom: true
   api-unreachable:
-    match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):6443: (connect: (no route|connection|network)|i/o timeout)']
-    meaning: '{program} cannot reach the API server at the quoted address'
-    repair: If that server still exists, start it and open port 6443. Otherwise correct `server`, and restart {unit}.
+    match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):(6443|9345): (connect: (no route|connection|network)|i/o timeout)']
+    meaning: '{program} cannot reach the server at the quoted address'
+    repair: If that server still exists, start it and open ports 6443 and 9345. Otherwise correct `server`, and restart {unit}.
     source: rancher/rke2-docs:docs/install/requirements.md
     is_symptom: true
   registration-refused:
@@ -491,6 +528,30 @@ causes:
     repair: Free or add disk space or memory.
     source: kubernetes/kubernetes:pkg/kubelet/eviction/eviction_manager.go
     is_symptom: true
+  etcd-joins-itself:
+    match: ['failed to get etcd memberlist for']
+    meaning: this server is asked for etcd's members before it has joined, so `server` may lead back to it
+    repair: Let the load balancer send port 9345 only to servers that have started, or name a running server in `server`. Then restart {unit}.
+    source: rancher/rke2#5804
+    is_symptom: true
+  static-pod-manifest:
+    match: ['could not process manifest file']
+    meaning: the kubelet cannot read the manifest of a static pod
+    repair: Correct the settings from which RKE2 writes it, or move a foreign file out of agent/pod-manifests.
+    source: kubernetes/kubernetes:pkg/kubelet/config/file.go
+    is_symptom: true
+  image-archive:
+    match: ['error encountered while importing', 'failed to extract runtime image']
+    meaning: an image archive is incomplete or cannot be unpacked
+    repair: Compare the archive in agent/images with its published checksum, replace it, and restart {unit}.
+    source: rancher/rke2#5944
+    is_symptom: true
+  iptables-missing:
+    match: ['"ip6?tables": executable file not found']
+    meaning: iptables is not installed, and the CNI needs it for host ports
+    repair: Install the package iptables or xtables-nft.
+    source: rancher/rke2-docs:docs/known_issues.md
+    is_symptom: true
   cni-not-ready:
     match: ['container runtime network not ready']
     meaning: the CNI has not been set up on this node
@@ -503,11 +564,11 @@ causes:
     logs: [kube-apiserver]
     meaning: the API server exits because etcd does not answer
     repair: Repair etcd first. The API server then starts by itself.
-    source: rancher/rke2#6644
+    source: kubernetes/kubernetes:pkg/controlplane/instance.go
     is_symptom: true
   leader-election-lost:
     match: ['leader ?election lost']
     meaning: RKE2 exited because etcd or the API server did not answer in time
     repair: Check etcd's quorum, its disk's latency and the host's load.
-    source: rancher/rke2#4142
+    source: k3s-io/k3s#8956
     is_symptom: true

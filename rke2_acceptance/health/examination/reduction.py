@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from dataclasses import dataclass, field
 from enum import IntEnum
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.redaction.redact import redact
@@ -29,6 +30,7 @@ _END_SECONDS: Final = 120
 _EXIT_SECONDS: Final = 15
 """The lines with which a program exits are written within this time."""
 
+_FATAL_LEVELS: Final = frozenset({LogLevel.FATAL, LogLevel.PANIC})
 _UNIT: Final = r"(rke2-|k3s|rancher kubernetes|lightweight kubernetes)(?! v1)"
 _STARTING: Final = re.compile(rf"starting {_UNIT}|starting (rke2|k3s)( agent)? v\d")
 _STARTED: Final = re.compile(rf"started {_UNIT}|rke2( agent)? is up and running")
@@ -39,12 +41,14 @@ _EXIT_MESSAGE: Final = re.compile(
     r'"?(command failed|failed to (run kubelet|start (containermanager|cadvisor)|listen and serve))'
     r"|error: |containerd: |incorrect usage|(kubelet|containerd) exited: (?!exit status|signal)"
     r"|flag provided but|shutdown request received: |failed to verify flags|exec /"
-    r"|\S+\.service: (failed (at step|to )|.*(oom.kill|code=(killed|dumped)))|fatal glibc"
+    r"|\S+\.service: (failed (at step|to (?!kill))|.*(oom.kill|code=(killed|dumped)))"
+    r"|fatal glibc|sig[a-z]+: "
 )
 _FAILURE_WORD: Final = re.compile(
     r"\b(fail(ed|ure)|error|unable|cannot|can't|could(n't| not)|invalid|denied|refused|not ready"
-    r"|waiting for file)\b"
+    r"|forbidden|rejected|mismatch|stalled|waiting for file)\b"
 )
+_BARE_TIMEOUT: Final = re.compile(r"(?!.*(://|member)).*deadline exceeded")
 _VARIABLE_PART: Final = re.compile(r"\b[0-9a-f]{8,}\b|\d+")
 _IDENTIFIER: Final = re.compile(r"[0-9a-f]{24,}")
 _ESCAPED_QUOTE: Final = re.compile(r'(?<!\\)\\++"')
@@ -61,6 +65,8 @@ class Strength(IntEnum):
     SYMPTOM = 4
     ERROR = 5
     """An error that is not known goes on until the end of the log."""
+    EFFECT = 6
+    """The program has exited because something else did not answer, which shows no cause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +94,7 @@ class _Line:
     @property
     def is_exit(self) -> bool:
         """Return whether its program exits after writing it."""
-        return self.level in {LogLevel.FATAL, LogLevel.PANIC} or bool(_EXIT_MESSAGE.match(self.key))
+        return self.level in _FATAL_LEVELS or bool(_EXIT_MESSAGE.match(self.key))
 
     @property
     def shape(self) -> str:
@@ -125,10 +131,10 @@ def find_decisive_lines(
     # A unit that systemd no longer restarts may have failed long ago.
 
     end = journal[-1].at if _has_ended(journal) and not has_started else now
-    candidates = list(_list_candidates(journal, end, has_started, is_suspected=not has_started))
+    candidates = list(_list_candidates(journal, end, has_started=has_started))
     for log in logs.keys() - {Log.JOURNAL}:
         lines = [line for line in _parse_lines(log, logs[log]) if line.at >= since]
-        candidates += _list_candidates(lines, end, has_started, is_suspected=log in pointed_to)
+        candidates += _list_candidates(lines, end, has_started=has_started)
     order = [Log.JOURNAL, *pointed_to, *Log]
     candidates.sort(key=lambda candidate: _rank(candidate, order))
     return [
@@ -190,7 +196,7 @@ def _select_attempts(journal: list[_Line], now: float) -> tuple[list[_Line], flo
             current.append(line)
     if previous and not _has_ended(current):
         time_to_failure = min(previous[-1].at - previous[0].at, 2 * _RECENT_SECONDS)
-        if now - current[0].at <= time_to_failure + _END_SECONDS:
+        if now - current[0].at <= time_to_failure + 2 * _EXIT_SECONDS:
             current = previous + current
     if current and _STARTING.match(current[0].key):
         # Static pods outlive the unit, and may be waiting in their back-off.
@@ -200,21 +206,14 @@ def _select_attempts(journal: list[_Line], now: float) -> tuple[list[_Line], flo
 
 def _has_ended(attempt: list[_Line]) -> bool:
     """Return whether RKE2 has exited in this attempt."""
-    return any(line.is_exit or _EXITED.match(line.key) for line in reversed(attempt))
+    return any(line.level in _FATAL_LEVELS or _EXITED.match(line.key) for line in reversed(attempt))
 
 
-def _list_candidates(
-    lines: list[_Line], now: float, has_started: bool, *, is_suspected: bool
-) -> Iterator[_Candidate]:
-    """Yield the last occurrence of each line of one log that may explain the failure.
-
-    In a log that `is_suspected`, an unknown error counts even if it occurs only once.
-    """
+def _list_candidates(lines: list[_Line], now: float, *, has_started: bool) -> Iterator[_Candidate]:
+    """Yield the last occurrence of each line of one log that may explain the failure."""
     if not lines:
         return
     known = load_known_lines()
-    progress = known.progress[lines[0].log]
-    last_progress = next((line for line in reversed(lines) if progress.matches(line.key)), None)
     causes = [
         cause
         for cause in known.causes.values()
@@ -222,30 +221,38 @@ def _list_candidates(
         and (has_started or cause.when != "started")
         and (not cause.other_line or any(cause.other_line.matches(line.key) for line in lines))
     ]
+    logged_once = [cause for cause in causes if cause.is_logged_once]
     shapes = [line.shape for line in lines]
     counts = Counter(shapes)
     last_exit = max((line.at for line in lines if line.is_exit), default=0.0)
+    current = _select_current(lines, now, last_exit)
     for shape, line in dict(zip(shapes, lines, strict=True)).items():
-        if known.harmless.matches(line.key):
-            continue
-        cause = _find_cause(line, causes)
-        is_over = line.at < now - _RECENT_SECONDS or line.at < lines[-1].at - _END_SECONDS
-        if line.is_exit:
-            # The journal has been cut to the attempts that matter, so its last exit always does.
-            is_over = (is_over and line.log is not Log.JOURNAL) or (
-                line.at < last_exit - _EXIT_SECONDS
-            )
-        if last_progress and last_progress.lines_from_end < line.lines_from_end:
-            is_over = is_over or not (line.is_exit and line.log is Log.JOURNAL)
-        if is_over:
-            if cause and cause.is_logged_once and not (line.is_exit or has_started):
+        if line not in current:
+            cause = _find_cause(line, logged_once)
+            if cause and not (line.is_exit or has_started or known.harmless.matches(line.key)):
                 yield _Candidate(line, Strength.SYMPTOM, cause)
-        elif cause:
+        elif known.harmless.matches(line.key):
+            continue
+        elif cause := _find_cause(line, causes):
             is_at_exit = 0 <= last_exit - line.at <= _EXIT_SECONDS
             strength = Strength.KNOWN_EXIT if is_at_exit else Strength.KNOWN_ERROR
             yield _Candidate(line, Strength.SYMPTOM if cause.is_symptom else strength, cause)
-        elif unknown := _rate_unknown(line, recurs=counts[shape] > 1, is_suspected=is_suspected):
+        # A node that works has occasional errors too, so there an error has to recur.
+        elif unknown := _rate_unknown(line, is_notable=counts[shape] > 1 or not has_started):
             yield _Candidate(line, unknown)
+
+
+def _select_current(lines: list[_Line], now: float, last_exit: float) -> set[_Line]:
+    """Return the lines of one log whose problems, if they report any, have not ended."""
+    log = lines[0].log
+    progress = load_known_lines().progress[log]
+    since_progress = takewhile(lambda line: not progress.matches(line.key), reversed(lines))
+    since = max(now - _RECENT_SECONDS, lines[-1].at - _END_SECONDS)
+    current = {line for line in since_progress if line.at >= since}
+    if log is Log.JOURNAL:
+        # It has been cut to the attempts that matter, so a fatal line in it matters at any age.
+        current.update(line for line in lines if line.level in _FATAL_LEVELS)
+    return {line for line in current if not line.is_exit or line.at >= last_exit - _EXIT_SECONDS}
 
 
 def _find_cause(line: _Line, causes: list[KnownCause]) -> KnownCause | None:
@@ -254,18 +261,19 @@ def _find_cause(line: _Line, causes: list[KnownCause]) -> KnownCause | None:
     return next((cause for cause in matching if cause.when != "fatal" or line.is_exit), None)
 
 
-def _rate_unknown(line: _Line, *, recurs: bool, is_suspected: bool) -> Strength | None:
+def _rate_unknown(line: _Line, *, is_notable: bool) -> Strength | None:
     """Return how well a line without a known cause explains the failure, if it does at all."""
-    if load_known_lines().waiting.matches(line.key):
-        return None
+    known = load_known_lines()
+    is_lasting = known.lasting.matches(line.key)
+    is_waiting = known.waiting.matches(line.key) and not is_lasting
     if line.is_exit:
-        # A timeout only says that something else has failed.
-        is_timeout = re.search("deadline exceeded|timed out waiting", line.key)
-        return Strength.ERROR if is_timeout else Strength.EXIT
+        return Strength.EFFECT if is_waiting or _BARE_TIMEOUT.match(line.key) else Strength.EXIT
+    if is_waiting or not is_notable:
+        return None
     # Only RKE2 itself logs its failures as information.
     is_routine = line.level is LogLevel.INFO and line.log is not Log.JOURNAL
     is_error = line.level is LogLevel.ERROR or (not is_routine and _FAILURE_WORD.search(line.key))
-    return Strength.ERROR if is_error and (recurs or is_suspected) else None
+    return Strength.ERROR if is_error or is_lasting else None
 
 
 def _rank(candidate: _Candidate, order: list[Log]) -> tuple[int, ...]:

@@ -1,0 +1,167 @@
+"""Failed nodes of the embedded lab are examined, by themselves and in whole runs."""
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pytest
+
+from rke2_acceptance.health.examination.examine import MAX_NODES, examine_nodes
+from rke2_acceptance.health.examination.explain import NO_CAUSE
+from rke2_acceptance.health.examination.known_causes import Log
+from rke2_acceptance.inventory.finding_catalog import find_entry
+from rke2_acceptance.session.examining import _NODE_FAILURE_CODES, Examiner
+from rke2_acceptance.session.rolls.procedure import load_procedure
+from selftests.health.harness import fault, reply
+from selftests.rolls.harness import serve_roll
+from selftests.session.suite import suite
+
+SERVER = "server-2"
+DAMAGED = '{"level":"fatal","msg":"discovery failed","error":"walpb: crc mismatch"}'
+BAD_FLAG = "Error: unknown flag: --old"
+
+
+@pytest.fixture(scope="module")
+def shared_lab(tmp_path_factory):
+    with serve_roll(tmp_path_factory.mktemp("lab"), example="load-balancer") as lab:
+        yield lab
+
+
+@pytest.fixture
+def lab(shared_lab):
+    shared_lab.reset()
+    shared_lab.client.clear_cache()
+    return shared_lab
+
+
+def examine(lab, *changes):
+    lab.apply(*changes)
+    (explanation,) = examine_nodes(lab.cluster, lab.client, [lab.cluster.node(SERVER)])
+    return explanation
+
+
+def set_line(key, value):
+    return fault("config-line", node=SERVER, key=key, text=f"{key}: {value}")
+
+
+def test_without_evidence_nothing_is_suspected_after_at_most_four_rounds(lab):
+    with patch.object(lab.client, "_send_in_parallel", wraps=lab.client._send_in_parallel) as send:
+        explanation = examine(lab, fault("start-fails", node=SERVER))
+    assert (explanation.examined, explanation.suspect) == ((NO_CAUSE,), "")
+    assert send.call_count <= 4
+
+
+def test_a_clean_stop_is_reported_as_that(lab):
+    explanation = examine(lab, fault("server-stopped", node=SERVER))
+    assert "stopped cleanly" in explanation.examined[0]
+    assert not explanation.suspect
+
+
+@pytest.mark.parametrize("has_quorum", [True, False])
+def test_rejoining_is_advised_only_while_the_others_have_quorum(lab, has_quorum):
+    peer = {} if has_quorum else fault("etcd-member-down", node="server-3")
+    explanation = examine(lab, fault("start-fails", node=SERVER, etcd=DAMAGED), peer)
+    assert "damaged" in explanation.suspect
+    assert ("delete its Node" in " ".join(explanation.fix)) is has_quorum
+
+
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (set_line("cluster-cidr", "10.9.0.0/16"), "`cluster-cidr`"),
+        (set_line("token", "not-the-right-one"), "token is not the cluster's"),
+        (set_line("node-name", "other"), "register as another node"),
+        (set_line("tls-san", "[a"), "config.yaml"),
+        (reply(SERVER, "ip -j addr", "[]"), "its etcd member has the address 192.0.2.12"),
+        (fault("supervisor-down", node="server-3"), "192.0.2.13 on 9345 (refused)"),
+        (reply(SERVER, "journalctl", stderr="No journal files"), "not read (journal)"),
+        (reply(SERVER, "systemctl show", rc=1), "its logs could not be read"),
+    ],
+)
+def test_the_host_is_examined_too(lab, change, expected):
+    explanation = examine(lab, fault("start-fails", node=SERVER), change)
+    assert expected in " ".join(explanation.examined)
+
+
+def test_of_fifty_nodes_only_a_few_are_contacted_and_servers_first(lab):
+    more = [replace(lab.cluster.workers[0], name=f"more-{number}") for number in range(43)]
+    nodes = [*lab.cluster.workers, *more, *lab.cluster.control_planes]
+    lab.client.pop_evidence()
+    explanations = examine_nodes(lab.cluster, lab.client, nodes)
+    hosts = {getattr(result.request, "host", SERVER) for result in lab.client.pop_evidence()}
+    assert hosts == {"server-1", "server-2", "server-3", "agent-1", "agent-2"}
+    assert sum("were not read" in row.examined[0] for row in explanations) == 50 - MAX_NODES
+
+
+def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
+    lab.apply(fault("start-fails", node=SERVER, kubelet=BAD_FLAG))
+    step = next(step for step in load_procedure().steps if step.name == "node")
+    notices = []
+    run = SimpleNamespace(
+        cluster=lab.cluster,
+        client=lab.client,
+        current=SimpleNamespace(gate=step.list_gates()[0].gate, node=lab.cluster.node(SERVER)),
+        live=SimpleNamespace(print_notice=notices.append),
+    )
+    examiner = Examiner(run)
+    for seconds, count in ((0, 0), (29, 0), (30, 1), (90, 1)):
+        examiner.clock = lambda seconds=seconds: seconds
+        examiner.explain_wait()
+        assert sum(BAD_FLAG in notice for notice in notices) == count
+
+
+def test_the_codes_that_are_examined_exist():
+    assert all(map(find_entry, _NODE_FAILURE_CODES))
+
+
+def run_suite(directory, faults, *arguments):
+    scenario = directory / "scenario.yaml"
+    scenario.write_text(json.dumps({"name": "test", "faults": faults}))
+    return suite("--lab", f"--scenario={scenario}", f"--reports={directory}/reports", *arguments)
+
+
+@pytest.mark.thorough
+def test_secrets_and_markup_in_each_log_reach_no_output(tmp_path):
+    planted = (
+        f"K10{'a' * 64}::server:planted1 https://user:planted2@example.com password=planted3 "
+        "Authorization: Bearer planted4planted4 <script>alert(1)</script> \x1b]0;title\x07"
+    )
+    nodes = ("agent-1", "agent-2", "agent-3", "server-2", "server-3")
+    faults = [
+        {
+            "start-fails": {
+                "node": node,
+                log.replace("-", "_"): f"planted5\npanic: {planted} in {log}",
+            }
+        }
+        for node, log in zip(nodes, Log, strict=True)
+    ]
+    options = ("--lab-inventory=load-balancer", "--check=H13", "--format=json", "-v")
+    result = run_suite(tmp_path, faults, *options, f"--junitxml={tmp_path}/reports/junit.xml")
+    assert result.status == 1
+    assert all(f"logged: {log}: panic" in result.text for log in Log), result.screen
+    files = [path for path in (tmp_path / "reports").rglob("*") if path.is_file()]
+    for text in (result.screen, *(path.read_text(errors="replace") for path in files)):
+        assert "planted" not in text
+        assert "\x1b]0;title" not in text
+    pages = [path.read_text() for path in files if path.suffix == ".html"]
+    assert any("&lt;script&gt;alert" in page for page in pages)
+    assert not any("<script>alert" in page for page in pages)
+
+
+@pytest.mark.external
+def test_health_examines_the_agent_that_ssh_names(tmp_path):
+    faults = [{"start-fails": {"node": "agent-2", "kubelet": BAD_FLAG}}]
+    options = ("--lab-inventory=load-balancer", "--ssh=agent-2", "--check=H13")
+    result = run_suite(tmp_path, faults, *options)
+    assert "FAIL  H13.stopped  agent-2" in result.text
+    assert result.text.count(BAD_FLAG) == 1
+    assert "unknown-server" not in result.text
+
+
+@pytest.mark.thorough
+def test_a_gate_explains_the_server_that_it_misses(tmp_path):
+    faults = [{"start-fails": {"node": SERVER, "etcd": DAMAGED}}]
+    result = run_suite(tmp_path, faults, "--lab-inventory=load-balancer", "--gate=C.1")
+    assert f"{SERVER}: the etcd database on this server is damaged" in result.text

@@ -1,0 +1,222 @@
+"""The reduction of logs to their decisive lines, and the reader that feeds it."""
+
+import json
+import os
+import re
+import subprocess
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from rke2_acceptance.components.nodes.journal import LogEntry
+from rke2_acceptance.health.examination.known_causes import Log, load_known_lines
+from rke2_acceptance.health.examination.log_reader import (
+    MAX_FILE_BYTES,
+    build_log_requests,
+    parse_log,
+)
+from rke2_acceptance.health.examination.reduction import (
+    MAX_QUOTE_LENGTH,
+    Strength,
+    find_decisive_lines,
+)
+from selftests.health.harness import load_example
+
+NOW = 1_800_000_000
+CAUSES = load_known_lines().causes
+
+
+def logrus(level, message):
+    return f"level={level} msg={json.dumps(message)}"
+
+
+def klog(message, prefix="E0115 08:00:00"):
+    return f"{prefix}.000000     285 run.go:74] {message}"
+
+
+def zap(level, message, error=""):
+    return json.dumps({"level": level, "msg": message, "error": error})
+
+
+def reduce(*, has_started=False, **logs):
+    """Reduce logs in which a number gives the age in seconds of the lines that follow it."""
+    dated = {}
+    for name, items in logs.items():
+        age = 1
+        entries = dated[Log[name.upper()]] = []
+        for item in items:
+            if isinstance(item, int):
+                age = item
+            else:
+                entries.append(LogEntry(NOW - age, item))
+    return find_decisive_lines(dated, NOW, has_started=has_started)
+
+
+STARTING = "Starting Rancher Kubernetes Engine v2 (server)..."
+STARTED = "Started rke2-server.service - Rancher Kubernetes Engine v2 (server)."
+STOPPING = "Stopping Rancher Kubernetes Engine v2 (server)..."
+EXITED = "rke2-server.service: Main process exited, code=exited, status=1/FAILURE"
+CLOUD_SETUP = "+ /usr/bin/systemctl is-enabled --quiet nm-cloud-setup.service"
+WAITING = logrus("info", "Failed to test data store connection: context deadline exceeded")
+BAD_TOKEN = logrus("fatal", "bootstrap data already found and encrypted with different token")
+NO_SUPERVISOR = logrus("error", "failed to get CA certs: read: connection reset by peer")
+UNKNOWN_EXIT = logrus("fatal", "the flux capacitor is empty")
+BAD_FLAG = klog('"command failed" err="unknown flag: --old"')
+NO_CNI = klog('"Container runtime network not ready" networkReady="cni plugin not initialized"')
+NO_MEMORY = klog("no set of running pods found to reclaim resources: [(res: memory, q: 1), ]")
+DAMAGED = zap("fatal", "discovery failed", "walpb: crc mismatch")
+NO_ETCD = klog("Error creating leases: context deadline exceeded", "F0115 08:00:00")
+PANIC = "panic: runtime error: slice bounds out of range [:8] with capacity 5"
+
+
+@pytest.mark.parametrize(
+    ("cause", "logs"),
+    [
+        ("token-of-datastore", {"journal": [6, STARTING, BAD_TOKEN, EXITED, 1, STARTING]}),
+        ("token-of-datastore", {"journal": [90_000, STARTING, BAD_TOKEN, EXITED]}),
+        (
+            "flag",
+            {"journal": [logrus("error", "Kubelet exited: exit status 1")], "kubelet": [BAD_FLAG]},
+        ),
+        ("flag", {"api_server": [290, "Error: unknown flag: --old", "  --x  error if invalid"]}),
+        ("etcd-damaged", {"journal": [WAITING], "etcd": [DAMAGED], "api_server": [NO_ETCD]}),
+        ("etcd-panic-on-opening", {"etcd": [PANIC, "go.etcd.io/bbolt.(*DB).Open()"]}),
+        ("containerd-damaged", {"containerd": ["panic: invalid freelist page: 3"]}),
+        ("node-password", {"journal": [logrus("info", "Waiting: Node password rejected")]}),
+        ("memory-too-small", {"kubelet": [4000, NO_MEMORY, 1, NO_CNI]}),
+        ("cni-not-ready", {"kubelet": [NO_CNI], "has_started": True}),
+        (
+            "swap",
+            {
+                "kubelet": [
+                    klog('"command failed" err=<'),
+                    "\trunning with swap on is not supported",
+                ]
+            },
+        ),
+        ("inotify-limit", {"kubelet": [klog("inotify_add_watch /sys: no space left on device")]}),
+        ("cloud-setup", {"journal": [CLOUD_SETUP, "rke2-server.service: Control process exited"]}),
+        (
+            "etcd-slow-disk",
+            {
+                "journal": [logrus("fatal", "leaderelection lost for rke2")],
+                "etcd": [zap("warn", "slow fdatasync")],
+            },
+        ),
+    ],
+)
+def test_a_known_cause_comes_first(cause, logs):
+    assert reduce(**logs)[0].cause is CAUSES[cause]
+
+
+WITHOUT_CAUSE = {
+    "only waiting": {"journal": [CLOUD_SETUP, WAITING, WAITING], "kubelet": [NO_CNI, NO_CNI]},
+    "before the last good start": {
+        "journal": [30, BAD_TOKEN, EXITED, 20, STARTED, WAITING],
+        "kubelet": [30, BAD_FLAG],
+    },
+    "a later attempt got further": {
+        "journal": [200, STARTING, BAD_TOKEN, EXITED, 195, STARTING, 1, WAITING]
+    },
+    "the start went on": {"journal": [NO_SUPERVISOR, logrus("info", "containerd is now running")]},
+    "etcd has started since": {"etcd": [DAMAGED, zap("info", "ready to serve client requests")]},
+    "an old crash": {"etcd": [4000, DAMAGED], "journal": [4000, BAD_FLAG]},
+    "a shutdown": {"journal": [STARTED, STOPPING, UNKNOWN_EXIT, EXITED]},
+    "another node's error": {
+        "journal": [logrus("error", "Sending HTTP 403 response: Node password rejected")]
+    },
+    "a workload's error": {"kubelet": [klog('err="no space left on device" pod="shop/db"')]},
+    "one error on a running node": {"kubelet": [klog("something odd")], "has_started": True},
+}
+
+
+@pytest.mark.parametrize("case", WITHOUT_CAUSE)
+def test_no_cause_is_invented(case):
+    assert reduce(**WITHOUT_CAUSE[case]) == []
+
+
+@pytest.mark.parametrize(
+    ("journal", "strength", "text"),
+    [
+        ([BAD_TOKEN, EXITED, STARTING, UNKNOWN_EXIT, EXITED], Strength.EXIT, "capacitor"),
+        ([60, NO_SUPERVISOR, 1, UNKNOWN_EXIT], Strength.EXIT, "capacitor"),
+        ([logrus("info", "Starting temporary etcd"), PANIC], Strength.EXIT, "slice bounds"),
+        ([logrus("info", "server is not ready: odd"), WAITING], Strength.ERROR, "odd"),
+        ([zap("warn", "retrying of unary invoker failed", "x509: odd")], Strength.ERROR, "odd"),
+        ([logrus("fatal", "context deadline exceeded")], Strength.EFFECT, "deadline"),
+    ],
+)
+def test_an_unknown_error_is_quoted_without_a_cause(journal, strength, text):
+    best = reduce(journal=journal)[0]
+    assert (best.cause, best.strength) == (None, strength)
+    assert text in best.quote
+
+
+def test_a_long_line_keeps_its_end():
+    (line,) = reduce(journal=[logrus("fatal", f"{'0a' * 32} {'wrapped: ' * 900}the real reason")])
+    assert line.quote.startswith("… wrapped")
+    assert line.quote.endswith("the real reason")
+    assert len(line.quote) == MAX_QUOTE_LENGTH
+
+
+def test_every_cause_has_a_source_and_complete_texts():
+    assert len({cause.meaning for cause in CAUSES.values()}) >= 40
+    for cause in CAUSES.values():
+        assert re.fullmatch(r"[\w.-]+/[\w.-]+(#\d+|:\S+)", cause.source)
+        assert cause.meaning.format(program="etcd")
+        assert cause.repair.format(unit="rke2-server", settings="a file").endswith(".")
+        assert not re.search(r"server/db aside|delete (its|the) Node", cause.repair)
+
+
+def test_the_kubelets_lines_are_dated_by_the_file_in_any_time_zone():
+    text = "\n".join([klog("old", "E0115 07:00:00"), klog("new"), "no time"])
+    entries = parse_log(Log.KUBELET, f"\0modified {NOW}\n{text}\n".encode())
+    assert [NOW - entry.timestamp for entry in entries] == [3600, 0, 0]
+
+
+def test_a_real_shell_reads_only_the_ends_of_the_two_newest_logs_of_a_gigabyte(tmp_path):
+    directory = tmp_path / "kube-system_etcd-a_1" / "etcd"
+    directory.mkdir(parents=True)
+    for attempt in (8, 9, 10):
+        with (directory / f"{attempt}.log").open("wb") as file:
+            file.seek(1 << 30)
+            file.write(f"half a secret\n2027-01-15T08:00:00Z stderr F try {attempt}\n".encode())
+        os.utime(file.name, (NOW, NOW + attempt))
+    cluster = load_example("single-server")
+    command = build_log_requests(cluster, cluster.nodes[0])[Log.ETCD].command
+    command = command.removeprefix("sudo -n ").replace("/var/log/pods", ".")
+    output = subprocess.check_output(["sh", "-c", command], cwd=tmp_path)
+    assert len(output) < 2 * MAX_FILE_BYTES + 100
+    assert [entry.text for entry in parse_log(Log.ETCD, output)] == ["try 9", "try 10"]
+
+
+_PREFIXES = [
+    STARTING,
+    STARTED,
+    STOPPING,
+    EXITED,
+    BAD_FLAG,
+    DAMAGED,
+    PANIC,
+    "E9999 99:99:99",
+    "\t",
+    "",
+]
+_LINES = st.builds(str.__add__, st.sampled_from(_PREFIXES), st.text(max_size=20))
+_FORMS = st.one_of(
+    _LINES,
+    _LINES.map("2027-01-15T08:00:00Z stderr F {}".format),
+    (_LINES | st.none() | st.integers() | st.lists(st.integers())).map(
+        lambda message: json.dumps({"__REALTIME_TIMESTAMP": f"{NOW}000000", "MESSAGE": message})
+    ),
+)
+
+
+@settings(max_examples=60, derandomize=True, deadline=None)
+@given(st.lists(_FORMS.map(str.encode) | st.binary(max_size=20), max_size=12))
+def test_any_output_gives_at_most_three_printable_lines(lines):
+    output = b"\n".join([b"\0modified %d" % NOW, *lines])
+    decisive = find_decisive_lines({log: parse_log(log, output) for log in Log}, NOW)
+    assert len(decisive) <= 3
+    assert all(line.quote.isprintable() for line in decisive)

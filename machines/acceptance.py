@@ -6,6 +6,7 @@ It runs the suite against the healthy lab, then with drills, and then with each 
 from __future__ import annotations
 
 import shutil
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -32,7 +33,7 @@ from machines import (
     upgrade,
 )
 from machines.build import build_layers
-from machines.commands import format_tail
+from machines.commands import format_tail, run_command
 from machines.console import print_line
 from machines.errors import LabError
 from machines.expectation import select_gates
@@ -53,6 +54,7 @@ from machines.expectations import (
     WORKERS_JOINED_SELECTION,
     build_f0_expectation,
 )
+from machines.gobuild import ETCD_MODULE, build_go_module
 from machines.pods.stages import POD_SELECTIONS, run_pod_stages
 from machines.stages import STANDALONE_STAGES, Stage, resolve_selection
 from machines.suite import UnexpectedResultError
@@ -110,13 +112,17 @@ class AcceptanceRun:
         """Run the selected stages and faults on the runbook's lab."""
         if Stage.PLANS in selected:
             self._verify_tofu_plans()
-        if selected == {Stage.PLANS}:
-            return
+        if Stage.SNAPSHOTS in selected:
+            with self.counter.step("snapshots: every damage that stops real etcd is refused"):
+                helper = [sys.executable, "-m", "selftests.machines.real_etcd"]
+                run_command(
+                    [*helper, str(build_go_module(ETCD_MODULE))], cwd=dirs.PROJECT_ROOT, timeout=900
+                )
         if Stage.TESTINFRA in selected:
             with self.counter.step("a Molecule-style file: the results agree with plain testinfra"):
                 lab.start_lab(lab.get_current_phase() or topology.Phase.ZERO)
                 testinfra_comparison.compare_with_testinfra(self.folder / Stage.TESTINFRA)
-        if selected <= {Stage.PLANS, Stage.TESTINFRA}:
+        if selected <= {Stage.PLANS, Stage.SNAPSHOTS, Stage.TESTINFRA}:
             return
         if selected - STANDALONE_STAGES:
             self._run_runbook_phases(selected)

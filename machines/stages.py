@@ -16,6 +16,7 @@ class Stage(StrEnum):
 
     Attributes:
         PLANS: The OpenTofu plans, which need no machines.
+        SNAPSHOTS: The comparison of `backup verify` with real etcd, which needs no machines.
         TESTINFRA: The comparison with plain testinfra on one test file.
         FIRST_SEAL: A restore that is killed just before its reset.
         SEAL: A restore that is interrupted at each kind of step.
@@ -37,6 +38,7 @@ class Stage(StrEnum):
     """
 
     PLANS = "plans"
+    SNAPSHOTS = "snapshots"
     TESTINFRA = "testinfra"
     FIRST_SEAL = "first-seal"
     SEAL = "seal"
@@ -58,12 +60,12 @@ class Stage(StrEnum):
 
 
 STANDALONE_STAGES: Final = frozenset(
-    {Stage.PLANS, Stage.TESTINFRA, Stage.HEALTH, Stage.SSH, Stage.UPGRADE}
+    {Stage.PLANS, Stage.SNAPSHOTS, Stage.TESTINFRA, Stage.HEALTH, Stage.SSH, Stage.UPGRADE}
 )
 """The stages that do not need the runbook's gates to have run before."""
 
 _RUNBOOK_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
-DEFAULT_STAGES: Final = _RUNBOOK_STAGES | {Stage.PODS}
+DEFAULT_STAGES: Final = _RUNBOOK_STAGES | {Stage.SNAPSHOTS, Stage.PODS}
 DEFAULT_FAULTS: Final = frozenset(
     {"token-readable", "keepalived-killed", "taint-removed", "nat-everywhere"}
 )

@@ -79,6 +79,9 @@ SUBCOMMANDS: Final = {
         "gate restarts, rotations and rebuilds",
         "cli.rolls:describe_maintenance",
     ),
+    "backup": Subcommand(
+        "cli.backup:main", "verify an etcd snapshot and your saved token", "cli.backup:describe"
+    ),
     "status": Subcommand(
         "cli.tools:status",
         "show what has passed, what is open and what is next",

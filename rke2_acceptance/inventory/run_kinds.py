@@ -17,6 +17,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
+RERUN_FACT: Final = "rerun_options"
+"""The key in a check's `facts` with the options that it needs in order to run again."""
+
 
 @dataclass(frozen=True, eq=False)
 class RunKind:
@@ -88,6 +91,20 @@ RUN_KINDS: Final = (
         extend_json="monitoring.network:add_matrix",
         template="network.html",
         hidden_facts=("results", "values"),
+        findings_name_subject=True,
+    ),
+    RunKind(
+        name="backup",
+        title="the verification of a backup",
+        markers={"backup_verify": "the verification of an etcd snapshot and the saved token"},
+        options=("--format", "--fail-on", "--token-file"),
+        works_with_ssh=True,
+        plugin="session.backup",
+        plan="backup.check:plan_backup_verification",
+        summarize="report.backup:describe_passed_backup",
+        extend_json="monitoring.backup:add_snapshot",
+        template="backup.html",
+        hidden_facts=("results", "backup", RERUN_FACT),
         findings_name_subject=True,
     ),
 )

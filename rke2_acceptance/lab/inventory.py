@@ -37,6 +37,7 @@ from rke2_acceptance.lab.ssh.client_files import (
 
 _Dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 _CLIENT_FILES = {"key": KEY_FILE, "known_hosts": KNOWN_HOSTS_FILE}
+_TOKEN_FILE = "saved-token"
 _IMAGES = {
     "dns_check": "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7",
     "sched_check": "registry.k8s.io/e2e-test-images/busybox:1.36.1-1",
@@ -57,6 +58,7 @@ def write_inventory_files(
     secret, public = derive_ssh_key_pair(world.seed)
     write_private_file(folder / KEY_FILE, secret.decode())
     write_private_file(folder / f"{KEY_FILE}.pub", f"{public} operator@lab\n")
+    write_private_file(folder / _TOKEN_FILE, f"{world.seed.join_secret}\n")
     write_host_files(world, folder, port)
     # Only these two tables are copied as they are, because they name no host and no file.
     original = yaml.safe_load(source.source.read_bytes()) if source else {}
@@ -157,7 +159,7 @@ def _build_part_tables(world: World) -> dict[str, Any]:
     A runbook site has the lab's own values. Any other cluster keeps those of its inventory.
     """
     layout = world.layout
-    tables: dict[str, Any] = {}
+    tables: dict[str, Any] = {"controller": {"node_token": _TOKEN_FILE}}
     names = dict(layout.names)
     if layout.has(Part.RUNBOOK_SITE):
         infrastructure = checkouts.build_infrastructure_history(layout)
@@ -177,7 +179,7 @@ def _build_part_tables(world: World) -> dict[str, Any]:
         tables["images"] = _IMAGES
         tables["group_vars"] = checkouts.GROUP_VAR_NAMES
     if workstation_snapshots := world.rolls.workstation_snapshots:
-        tables.setdefault("controller", {})["snapshots"] = workstation_snapshots.name
+        tables["controller"]["snapshots"] = workstation_snapshots.name
     if layout.has(Part.PROXMOX):
         names["proxmox_snapshot"] = proxmox.SNAPSHOT_NAME
         tables["proxmox"] = {

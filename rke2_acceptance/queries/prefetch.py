@@ -11,7 +11,13 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TypeAlias, TypeVar, cast
 
-from rke2_acceptance.queries.requests import Client, KubeChange, NoResponse, is_short_lived
+from rke2_acceptance.queries.requests import (
+    Client,
+    HostCommand,
+    KubeChange,
+    NoResponse,
+    is_short_lived,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -40,6 +46,9 @@ class BatchClient(Client, Protocol):
 
     def send_uncached(self, request: Request) -> Result:
         """Send a request without keeping its result, either for reuse or as evidence."""
+
+    def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result:
+        """Run a command, and pass its output to `on_data` instead of keeping it."""
 
 
 class SpeculationEndedError(Exception):
@@ -158,6 +167,10 @@ class _SpeculativeClient:
         """Read a later page of a list, which the reader keeps for the check's real run."""
         return self._client.send_uncached(request) if self._client else end_speculation()
 
+    def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result:  # noqa: ARG002
+        """End the run, because a download is not cached."""
+        end_speculation()
+
 
 class RefreshingClient:
     """A `BatchClient` for one attempt of a check: it uses no result from before the attempt."""
@@ -193,3 +206,7 @@ class RefreshingClient:
     def send_uncached(self, request: Request) -> Result:
         """Send a request without keeping its result."""
         return self._client.send_uncached(request)
+
+    def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result:
+        """Run a command, and pass its output to `on_data` instead of keeping it."""
+        return self._client.download(request, on_data)

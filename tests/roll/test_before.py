@@ -87,6 +87,11 @@ def test_etcd_version(roll: RollContext) -> None:
 def test_snapshot(roll: RollContext) -> None:
     """A recent on-demand snapshot is intact."""
     roll.require(snapshots.check_snapshot_before, snapshots.plan_verification)
+    if roll.options.get("token_file"):
+        # Every step imports this file, and only this option needs the reader of snapshots.
+        from rke2_acceptance.rolls.checks import backup  # noqa: PLC0415
+
+        backup.require_restorable_snapshot(roll)
 
 
 @before.gate(

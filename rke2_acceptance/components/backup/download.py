@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, cast
 
 from rke2_acceptance.components.backup.verify import ignore_progress, verify_snapshot
-from rke2_acceptance.queries.prefetch import end_speculation
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_success
 
@@ -18,12 +17,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.backup.verify import Verification
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.requests import Result
-
-
-@runtime_checkable
-class _Downloader(Protocol):
-    def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result: ...
+    from rke2_acceptance.queries.prefetch import BatchClient
 
 
 def build_download_request(cluster: Cluster, host: str, path: str) -> HostCommand:
@@ -40,9 +34,7 @@ def verify_on_server(
     Raises:
         InconclusiveError: The download failed, which says nothing about the snapshot.
     """
-    client = ctx.client
-    if not isinstance(client, _Downloader):
-        end_speculation()
+    client = cast("BatchClient", ctx.client)
 
     def download(on_data: Callable[[bytes], None]) -> None:
         require_success(client.download(build_download_request(ctx.cluster, host, path), on_data))

@@ -123,7 +123,7 @@ class _Receiver:
         self._trailer = unhashed[-_TRAILER_BYTES:]
         if self._spool:
             self._spool.append(chunk)
-        self._progress(self._activity, self._size, self._expected_size)
+        self._progress(f"{self._activity} bytes", self._size, self._expected_size)
 
     def compute_sha256(self) -> str:
         """Return the digest of everything that has arrived."""

@@ -7,15 +7,13 @@ import hashlib
 import os
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from rke2_acceptance.inventory.text import quote_argument
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.secrets import register_secret, without_traceback
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SERVER_TOKEN_PATH: Final = "/var/lib/rancher/rke2/server/token"
 _MAX_BYTES: Final = 16 * 1024
@@ -86,6 +84,7 @@ def read_saved_token(path: Path) -> SavedToken:
         InvalidTokenError: The content is not a server token.
         InconclusiveError: The file cannot be read.
     """
+    path = Path(os.path.expanduser(path))  # noqa: PTH111
     try:
         # Without this flag, opening a pipe that nothing writes to would never return.
         with open(

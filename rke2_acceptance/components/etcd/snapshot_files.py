@@ -54,6 +54,7 @@ _STAT_OUTPUT = re.compile(r"(?P<kind>[a-z -]+) (?P<size>\d{1,18}) (?P<modified>\
 _HEX_BYTES = re.compile(r"[0-9a-f]{2}(?: [0-9a-f]{2})*")
 _DF_OUTPUT = re.compile(r"\s*\S+\n\s*(?P<bytes>\d{1,18})\s*")
 _ZIP_END = re.compile("504b0506.{36}$")
+_DAMAGED_ARCHIVE = re.compile("crc error|format violated|unexpected end|not in gzip|more than one")
 _REGULAR_FILE_KINDS = frozenset({"regular file", "regular empty file"})
 
 
@@ -186,6 +187,33 @@ class SnapshotFiles(Observer):
         return parse_stdout(require_pipeline_success(result), parse)
 
     @query
+    def is_archive_intact(self, host: str, path: str) -> Query[bool]:
+        """Return whether the snapshot in a ZIP archive unpacks, and matches its trailer.
+
+        Few servers have `unzip`, but `gzip` also reads an archive with one member.
+        """
+        unpack = f"gzip -cd {shlex.quote(path)}"
+        script = (
+            f"{unpack} | head -c -{TRAILER_BYTES} | sha256sum"
+            f" && {unpack} | tail -c {TRAILER_BYTES} | od -An -tx1"
+        )
+        command = f"ionice -c 3 nice -n 19 sh -c {shlex.quote(script)}"
+        result = yield self._build_command(host, command, self.cluster.limits.snapshot_save)
+        output = require_success(result)
+        if _DAMAGED_ARCHIVE.search(output.stderr_text):
+            return False
+
+        def has_matching_trailer(text: str) -> bool:
+            body, _, trailer = text.partition("\n")
+            return parse_sha256sum(body) == parse_trailer(trailer)
+
+        # gzip wrongly complains about the length of a ZIP64 member, so a matching hash decides.
+        if parse_stdout(output, has_matching_trailer):
+            return True
+        require_pipeline_success(output)
+        return False
+
+    @query
     def on_server(self, node: Node) -> Query[dict[str, StoredFile]]:
         """Return the files in a server's default and configured snapshot directories, by path."""
         script = 'stat -c "%F %s %Y %n" "$1"/server/db/snapshots/* "${2:-/nonexistent}"/*'
@@ -239,7 +267,7 @@ def _read_stored_files(result: Result) -> dict[str, StoredFile]:
 def is_complete_archive(file: SnapshotFile) -> bool:
     """Return whether the file is a compressed snapshot that ends with a ZIP archive's end record.
 
-    Nothing else can be verified without unpacking it.
+    That says nothing about its content, which `SnapshotFiles.is_archive_intact` verifies.
     """
     return file.path.endswith(".zip") and bool(_ZIP_END.search(file.trailer))
 

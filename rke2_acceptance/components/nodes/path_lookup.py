@@ -141,6 +141,10 @@ class PathLookupClient:
         """Send a request without keeping its result."""
         return self._client.send_uncached(self._adapt([request], may_send=True)[request])
 
+    def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result:
+        """Download a file. Its path was read from the node, so it needs no adapting."""
+        return self._client.download(request, on_data)
+
     def _list_failed_lookups(self, requests: Sequence[Request]) -> list[Request]:
         """Return the lookups for these requests to which the host did not respond."""
         return [

@@ -130,6 +130,15 @@ H6.token:
   repair: >-
     Keep the earlier token until those snapshots are gone, and take a new snapshot on each server.
 
+H6.unrestorable:
+  policy: []
+  meaning: >-
+    The saved token that the inventory names as `controller.node_token` is not the one with which
+    the newest snapshot was made. If the servers are lost, that snapshot cannot be restored.
+  repair: >-
+    Keep the file for older snapshots, and save a server's `/var/lib/rancher/rke2/server/token` in
+    its place. After a rotation of the token, also take a new snapshot.
+
 H7.nospace:
   policy: [never-accepted]
   meaning: >-

@@ -1,9 +1,12 @@
 """Programs that read, list and change files."""
 
 import hashlib
+import io
 import operator
 import posixpath
 import re
+import zipfile
+import zlib
 from fnmatch import fnmatchcase
 from gzip import decompress
 from itertools import pairwise, takewhile
@@ -107,9 +110,16 @@ async def xxd(call: Invocation) -> None:
 
 
 async def gzip(call: Invocation) -> None:
-    """Emulate `gzip -cdf FILE`, which passes uncompressed data through."""
-    for _, data in await read_inputs(call, call.parse_options("-c -d -f").positional):
-        call.write(decompress(data) if data.startswith(b"\x1f\x8b") else data)
+    """Emulate `gzip -cdf FILE`, which also unpacks a ZIP archive, and passes other data through."""
+    for path, data in await read_inputs(call, call.parse_options("-c -d -f").positional):
+        if not data.startswith(b"PK"):
+            call.write(decompress(data) if data.startswith(b"\x1f\x8b") else data)
+            continue
+        try:
+            with zipfile.ZipFile(io.BytesIO(data)) as archive:
+                call.write(archive.read(archive.infolist()[0]))
+        except (zipfile.BadZipFile, zlib.error, IndexError):
+            raise UsageError(f"gzip: {path}: invalid compressed data--crc error", 1) from None
 
 
 async def stat(call: Invocation) -> None:

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.applylog.network import SUSPECTED
-from rke2_acceptance.inventory.run_kinds import find_run_kind
+from rke2_acceptance.applylog.record import list_or_empty
+from rke2_acceptance.inventory.run_kinds import RERUN_FACT, find_run_kind
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import Finding, Level
@@ -131,7 +132,9 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         if main.level is not Level.WARN:
             # The codes of custom checks are not in the catalog.
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
-            rows["re-run"] = [format_command(*_select_checks(checks))]
+            facts = by_check[main.check].facts if main.check in by_check else {}
+            options = map(str, list_or_empty(facts.get(RERUN_FACT)))
+            rows["re-run"] = [format_command(*_select_checks(checks), *options)]
         excuse = "excused: " if main.excused_by else ""
         kind = find_run_kind([main.check])
         headline = main.observed if kind and kind.findings_name_subject else main.headline

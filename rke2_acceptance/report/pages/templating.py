@@ -14,6 +14,7 @@ import jinja2
 from jinja2.filters import do_forceescape, do_mark_safe
 
 from rke2_acceptance.applylog import anchors, describe
+from rke2_acceptance.applylog.backup import get_snapshot_summary
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.escaping import escape_invisible
 from rke2_acceptance.applylog.record import parse_name_set
@@ -26,6 +27,7 @@ from rke2_acceptance.inventory.run_kinds import RUN_KINDS, find_run_kind
 from rke2_acceptance.inventory.text import format_count, format_duration, shorten
 from rke2_acceptance.report import advice, network, run_summary
 from rke2_acceptance.report.advice import is_suite_command
+from rke2_acceptance.report.backup import describe_snapshot
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.report.left_out import (
@@ -150,6 +152,8 @@ def get_jinja_environment() -> jinja2.Environment:
         sections,
         evidence,
         observations,
+        describe_snapshot,
+        get_snapshot_summary,
         find_gate,
         find_run_kind,
         format_head_tags,

@@ -469,7 +469,10 @@ def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Fi
         or_unknown(roll.query(Installation).token_digest.subquery(snapshot.node)),
     )
     if file and snapshot_files.is_complete_archive(file):
-        roll.note(f"{snapshot.name} is compressed, so only the end of the archive was verified.")
+        if not (yield roll.query(SnapshotFiles).is_archive_intact.subquery(file.host, file.path)):
+            observed = "the snapshot is corrupt: its archive is damaged, or its hash does not match"
+            hint = Fix(_format_save_command(roll, prefix))
+            return (Finding(observed, where=file.host, details=[file.path], hint=hint),)
     elif defects := snapshot_files.check_snapshot_intact(file, snapshot.node, snapshot.path):
         hint = Fix(_format_save_command(roll, prefix))
         # The last defect is the specific one. Being compressed comes first, and is none here.

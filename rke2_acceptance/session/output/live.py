@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
 _MIN_PROGRESS_INTERVAL_SECONDS, _MAX_PROGRESS_INTERVAL_SECONDS = 30.0, 240.0
+_SHARE_INTERVAL_SECONDS = 0.1
 _VERDICT_COLORS = {
     "PASS|GREEN|UNDONE|RECOVERED|ADOPTED:|HEALTH:|CUSTOM CHECKS:|PHASES? [^:]+:": "32",
     "ATTESTED|DEFERRED": "36",
@@ -47,6 +48,7 @@ class LiveLine:
     def __init__(self, *, results_to_stderr: bool = False) -> None:
         self._results_fd = Terminal.stderr_fd if results_to_stderr else Terminal.stdout_fd
         self.use_color = False
+        self._last_share_at = 0.0
         self.footer: Callable[[], str] | None = None
         self._fd = Terminal.stderr_fd
         self.is_tty = self._fd is not None and os.isatty(self._fd)
@@ -114,6 +116,13 @@ class LiveLine:
     def show_wait(self, description: str, elapsed: float, timeout: float) -> None:
         """Show the condition that is being waited for, the elapsed time and the timeout."""
         self.show_progress(f"waiting until {description}: {elapsed:.0f} s of {timeout:.0f} s")
+
+    def show_share(self, activity: str, done: int, total: int) -> None:
+        """Show how much is done, at most ten times a second. `total` is 0 if it is not known."""
+        if (now := time.monotonic()) - self._last_share_at >= _SHARE_INTERVAL_SECONDS:
+            self._last_share_at = now
+            share = f"{min(100, 100 * done // total)} %" if total else f"{done:,}"
+            self.show_progress(f"{activity}: {share}")
 
     def track_command(self, description: str, timeout: float) -> Callable[[str | None], None]:
         """Return a function that shows the status of a long command.

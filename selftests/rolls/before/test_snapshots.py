@@ -7,9 +7,11 @@ import time
 
 import pytest
 
+from rke2_acceptance.lab.components.restore.snapshots import build_snapshot
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.rolls.checks import preflight, snapshots
 from rke2_acceptance.rolls.events import EventType, RollKind
+from selftests.components.backup.builder import compress, overwrite
 from selftests.health.harness import fault, reply
 from selftests.rolls.harness import TARGET
 
@@ -49,8 +51,24 @@ def test_the_snapshot_must_be_on_demand_recent_and_intact(lab):
     assert "is corrupt" in check(lab).failures[GATES[0]]
     save(lab, "rke-cp03", age=10, content=b"PK", suffix=".zip")
     assert "is truncated" in check(lab).failures[GATES[0]]
-    save(lab, "rke-cp03", content=PAGES + b"PK\5\6" + bytes(18), suffix=".zip")
+    save(lab, "rke-cp03", age=8, content=PAGES + b"PK\5\6" + bytes(18), suffix=".zip")
+    assert "is corrupt" in check(lab).failures[GATES[0]]
+    save(lab, "rke-cp03", content=compress(CONTENT), suffix=".zip")
     assert check(lab).verdicts[GATES[0]] == "PASS"
+
+
+def test_with_a_token_the_snapshot_is_verified_in_full(lab, tmp_path):
+    world = lab.lab.world
+    content = build_snapshot(world, world.etcd[0])
+    saved = {"token_file": lab.client.cluster.controller["node_token"]}
+    save(lab, "rke-cp01", age=20, content=overwrite(content, 3 * 4096, bytes(4096)))
+    assert check(lab).verdicts[GATES[0]] == "PASS"
+    assert "already corrupt" in check(lab, **saved).failures[GATES[0]]
+    save(lab, "rke-cp02", content=compress(content), suffix=".zip")
+    assert check(lab, **saved).verdicts[GATES[0]] == "PASS"
+    (tmp_path / "other").write_text("of-another-cluster-0123")
+    result = check(lab, token_file=tmp_path / "other")
+    assert "the token does not open" in result.failures[GATES[0]]
 
 
 def test_the_copy_must_match_and_the_roll_keeps_its_facts(lab):

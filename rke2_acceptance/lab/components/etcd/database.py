@@ -70,8 +70,9 @@ def write_snapshot(buckets: Mapping[bytes, Entries], min_pages: int = 0) -> byte
     for number in (0, 1):
         page = build_meta_page(number, root, page_count)
         file[number * PAGE_BYTES : (number + 1) * PAGE_BYTES] = page
-    body = bytes(file).ljust(page_count * PAGE_BYTES, b"\0")
-    return body + hashlib.sha256(body).digest()
+    file += bytes(page_count * PAGE_BYTES - len(file))
+    file += hashlib.sha256(file).digest()
+    return bytes(file)
 
 
 def build_meta_page(number: int, root: int, page_count: int, version: int = 2) -> bytes:

@@ -1,0 +1,1 @@
+"""The command `backup verify` on a cluster, and the facts that a verification records."""

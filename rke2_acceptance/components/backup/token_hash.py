@@ -1,0 +1,56 @@
+"""Compares the saved token with the hash that RKE2 records for a snapshot, without a download."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.backup.saved_token import (
+    SERVER_TOKEN_PATH,
+    InvalidTokenError,
+    read_saved_token,
+)
+from rke2_acceptance.components.nodes.tokens import Tokens
+from rke2_acceptance.queries.findings import Finding, Fix, Urgency
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
+    from rke2_acceptance.queries.context import Context
+
+
+def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iterator[Finding]:
+    """Yield a finding if the inventory names a saved token that the newest snapshot does not need.
+
+    The snapshots must be this cluster's usable ones, oldest first.
+    """
+    path = ctx.cluster.controller.get("node_token")
+    if path is None:
+        return
+    try:
+        saved_hash = read_saved_token(path).short_hash
+    except InvalidTokenError as error:
+        observed = str(error)
+    else:
+        if snapshots and snapshots[-1].token_hash:
+            needed_hash = snapshots[-1].token_hash
+            observed = f"the saved token cannot restore the newest snapshot, {snapshots[-1].name}"
+        else:
+            # Older releases record no hash. The next snapshot will need the servers' token.
+            _, current = ctx.query(Tokens).current(ctx.cluster.control_planes, "token")
+            needed_hash = current.password
+            observed = "the saved token is not the servers', so it cannot restore their snapshots"
+        if needed_hash.startswith(saved_hash):
+            return
+    fix = (
+        f"Keep that file for older snapshots, and save a server's {SERVER_TOKEN_PATH} in its "
+        "place. If you have just rotated and saved the token, take a new snapshot instead."
+    )
+    yield Finding(
+        observed,
+        code="H6.unrestorable",
+        where="snapshots",
+        urgency=Urgency.AT_RISK,
+        details=[f"the inventory names {path}"],
+        hint=Fix(fix),
+    )

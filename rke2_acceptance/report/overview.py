@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog import anchors
+from rke2_acceptance.applylog.chain import LOG_FILE
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state import history
@@ -46,19 +47,25 @@ def is_failed_first_contact(folder: Path) -> bool:
     log = read_verified_log(folder)
     if log is None or not log.cluster.is_discovered:
         return False
-    has_failure = any(record.verdict is Verdict.FAIL for record in log.checks.values())
-    successor = read_verified_log(folder.parent / folder.name.removesuffix(UNDISCOVERED_SUFFIX))
-    return not has_failure or _get_last_time(successor) > _get_last_time(log)
-
-
-def was_reached_through(folder: Path, host: str) -> bool:
-    """Return whether a run in the cluster's log named this host with `--ssh`."""
-    log = read_verified_log(folder)
+    if all(record.verdict is not Verdict.FAIL for record in log.checks.values()):
+        return True
+    hosts = list_ssh_hosts(log)
+    others = (read_verified_log(path.parent) for path in folder.parent.glob(f"*/{LOG_FILE}"))
     return any(
-        f"--ssh={host}" in parse_target_options(str(line.fields.get("command", "")))
+        hosts & list_ssh_hosts(other) and _get_last_time(other) > _get_last_time(log)
+        for other in others
+    )
+
+
+def list_ssh_hosts(log: LogState | None) -> set[str]:
+    """Return the hosts that the log's runs named with `--ssh`."""
+    return {
+        option.removeprefix("--ssh=")
         for line in (log.lines if log else ())
         if line.kind is LineKind.RUN_START
-    )
+        for option in parse_target_options(str(line.fields.get("command", "")))
+        if option.startswith("--ssh=")
+    }
 
 
 def format_overview(logs: Mapping[str, LogState | None]) -> Iterator[str]:

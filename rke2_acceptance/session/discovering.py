@@ -24,7 +24,7 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.commands.init import print_problems, run_init_command
-from rke2_acceptance.session.connect import create_client
+from rke2_acceptance.session.connect import create_client, get_shared_client
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.health.selection import resolve_checks
 from rke2_acceptance.session.health.waiting import get_wait_budget
@@ -186,8 +186,7 @@ def pytest_collection_finish(session: pytest.Session) -> Generator[None]:
 def pytest_runtestloop(session: pytest.Session) -> None:
     """Hand the open connections to the run, which the session's own hook has just started."""
     if run := session.config.stash.get(RUN, None):
-        run.client = client = session.config.stash[CLIENT]
-        client.bastion.show_progress = run.live.show_progress
+        run.client = client = get_shared_client(session.config, run.live)
         if run.cluster.is_partial:
             run.add_note(
                 f"Only {run.cluster.admin_host} was checked, because it did not list the "

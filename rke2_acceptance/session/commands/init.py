@@ -13,6 +13,7 @@ from rke2_acceptance.inventory.loader import InventoryError
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.findings import Finding, get_hint_label
 from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.session.connect import get_shared_client
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.state import CLIENT, CLUSTER
@@ -27,16 +28,15 @@ if TYPE_CHECKING:
 
 def run_init_command(config: pytest.Config) -> bool:
     """Write the inventory, and return whether it describes the whole cluster."""
-    cluster, client = config.stash[CLUSTER], config.stash[CLIENT]
+    cluster = config.stash[CLUSTER]
     path = Path(config.option.write_inventory).expanduser()
     if cluster.discovery_errors:
         print_problems(config, cluster.discovery_errors)
         _print_line(config, f"{path} was not written.")
         return False
     live = LiveLine()
-    client.bastion.show_progress = live.show_progress
     try:
-        cluster, problems = storage.verify_nodes(cluster, client)
+        cluster, problems = storage.verify_nodes(cluster, get_shared_client(config, live))
     finally:
         live.clear()
     print_problems(config, filter(None, (cluster.endpoint_error, *problems.values())))

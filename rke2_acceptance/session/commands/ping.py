@@ -10,10 +10,10 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, get_hint_la
 from rke2_acceptance.queries.host.clocks import CLOCK_COMMAND, parse_skew
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse, Result
 from rke2_acceptance.queries.results import build_sudo_password_hint
-from rke2_acceptance.session.connect import create_client
+from rke2_acceptance.session.connect import get_shared_client
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
-from rke2_acceptance.session.state import CLIENT, CLUSTER
+from rke2_acceptance.session.state import CLUSTER
 from rke2_acceptance.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
 
@@ -120,7 +120,7 @@ def run_ping_command(config: pytest.Config) -> bool:
     """Print a line for each host, and return whether all of them were reachable."""
     reporter = config.pluginmanager.getplugin("terminalreporter")
     cluster, live, reached = config.stash[CLUSTER], LiveLine(), True
-    client = config.stash.get(CLIENT, None) or create_client(cluster, live)
+    client = get_shared_client(config, live)
     try:
         for host in ping_hosts(cluster, client):
             live.clear()
@@ -128,5 +128,4 @@ def run_ping_command(config: pytest.Config) -> bool:
             reporter.write_line(sanitize_output(host.line), green=host.ok, red=not host.ok)
     finally:
         live.clear()
-        client.close()
     return reached

@@ -70,7 +70,8 @@ class LiveLine:
     def show_progress(self, text: str, *more_lines: str) -> None:
         """Show a short progress text, redacted and without control characters."""
         size = self.get_terminal_size()
-        width = min(100, size.columns) - 1
+        # A terminal echoes Ctrl-C as `^C`. If that wrapped, the line could not be erased.
+        width = min(100, size.columns - 2) - 1
         lines = [text, *more_lines]
         if self.footer:
             status, footer_text = re.sub(r"^\S+: (?:waiting )?", "", text), self.footer()

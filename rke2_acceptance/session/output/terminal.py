@@ -104,7 +104,10 @@ def show_command_output_only(session: pytest.Session) -> Generator[None]:
     """Print the cluster's name and then only the output of a command that runs no gate."""
     config = session.config
     if _BUFFERED_OUTPUT in config.stash:
-        header = _OutputBuffer(f"{pytest_report_header(config)[0]}\n")
+        from rke2_acceptance.report.layout import wrap_text
+
+        lines = wrap_text("", pytest_report_header(config)[0])
+        header = _OutputBuffer(*(f"{line}\n" for line in lines))
         config.stash[_BUFFERED_OUTPUT] = config.stash[_BUFFERED_OUTPUT][0], header
         _restore_pytest_output(config)
     try:

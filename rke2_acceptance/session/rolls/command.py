@@ -32,7 +32,7 @@ from rke2_acceptance.rolls.store import DamagedRollError, RollStore
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
-from rke2_acceptance.session.connect import create_client
+from rke2_acceptance.session.connect import get_shared_client
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
@@ -316,11 +316,7 @@ def _connect(config: pytest.Config, live: LiveLine) -> SharedState:
     """Return the roll's state on the cluster, with the client that the whole run will use."""
     cluster, request = config.stash[CLUSTER], config.stash[ROLL_REQUEST]
     config.hook.rke2_phase_starting(config=config, phase="checks")
-    # With --ssh, discovery has connected already.
-    if CLIENT not in config.stash:
-        config.stash[CLIENT] = create_client(cluster, live)
-        config.add_cleanup(config.stash[CLIENT].close)
-    client = config.stash[CLIENT]
+    client = get_shared_client(config, live)
     replaced = request.node if request.kind is RollKind.REPLACE else None
     # The node that is being changed may carry the state, or the way to it.
     timeout = cluster.limits.roll_node if request.action in {"node", "watch"} else 0.0

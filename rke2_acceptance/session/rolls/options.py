@@ -40,7 +40,7 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     },
     "--token-file": {
         "metavar": "PATH",
-        "help": "before: your saved server token, with which the snapshot is verified in full",
+        "help": "before: your saved server token, to verify the snapshot in full",
     },
     "--checks": {
         "action": "append",

@@ -80,7 +80,9 @@ class Examiner:
     def _announce(self, explanation: Explanation) -> None:
         """Print a suspected cause once. Its repair is left to the card, as it may yet go away."""
         key = (explanation.node, explanation.suspect)
-        if not explanation.suspect or key in self._announced:
+        # Every start logs some errors, so an unknown one is no news yet.
+        is_news = explanation.suspect and (explanation.fix or explanation.is_conclusive)
+        if not is_news or key in self._announced:
             return
         self._announced.add(key)
         for line in (

@@ -58,9 +58,12 @@ def read_announcement(node: RegisteredNode, cni: Cni, family: int) -> Announceme
         endpoint = annotations.get(f"flannel.alpha.coreos.com/{endpoint_key}", "")
         data = annotations.get(f"flannel.alpha.coreos.com/{data_key}", "")
         backend = iproute.parse_json(data, _BackendData) or backend
+    endpoint = index_by_family([endpoint]).get(family, "")
+    first_address = index_by_family(reversed(node.valid_addresses)).get(family, "")
     return Announcement(
-        endpoint=index_by_family([endpoint]).get(family, ""),
-        node_address=index_by_family(reversed(node.valid_addresses)).get(family, ""),
+        endpoint=endpoint,
+        # A cloud provider can give a Node several addresses of one IP version.
+        node_address=endpoint if endpoint in node.valid_addresses else first_address,
         mac=backend.mac,
         device=f"{_FLANNEL_DEVICES[family]}.{backend.vni}" if backend.mac else "",
     )

@@ -30,6 +30,7 @@ class _TunnelData(JsonModel, frozen=True):
     port: int | None = None
     local: Address = ""
     local6: Address = ""
+    external: bool = False
 
 
 class _LinkInfo(JsonModel, frozen=True, rename=None):

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.network.prober import Prober
 
 MIN_DATAGRAMS: Final = 250
-"""The smallest burst that is judged. At 10 % loss, about 1 in 80,000 of this size would pass."""
+"""The smallest burst that is judged. At 10 % loss, fewer than 1 in 20,000 such bursts pass."""
 LOSS_LIMIT_PERCENT: Final = 3
 """A burst fails if it loses at least this share of its datagrams."""
 BURSTS_TO_FAIL: Final = 2

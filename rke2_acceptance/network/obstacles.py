@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.applylog.network import SUSPECTED
 from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.inventory.text import redact_start, sanitize
 from rke2_acceptance.network.hosts import get_default_backend
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.results import excerpt
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.events import Event
 
 _KUBELET_LOG: Final = "/var/lib/rancher/rke2/agent/logs/kubelet.log"
+_MAX_EVENT_LENGTH: Final = 4096
+_MAX_QUOTED_LENGTH: Final = 200
 _FAILED_WEBHOOK: Final = re.compile(r'failed calling webhook "([a-z0-9][a-z0-9.-]{0,252})"')
 # These errors show that the webhook has no pod, or that the call has arrived.
 _FAULT_OF_WEBHOOK: Final = re.compile(
@@ -36,6 +39,14 @@ _ADDRESS_REPAIRS: Final = {
 }
 
 
+def quote_event(event: Event) -> str:
+    """Quote an event, or the end of a long one, where Go's errors have their cause."""
+    text = sanitize(event.summary, _MAX_EVENT_LENGTH)
+    if len(text) > _MAX_QUOTED_LENGTH:
+        text = f"…{redact_start(text, len(text))[-_MAX_QUOTED_LENGTH:]}"
+    return excerpt(text)
+
+
 def describe_exhausted_range(cluster: Cluster, node: str, event: Event) -> Finding:
     """Return the failure of a node on which the network plugin has no address for a new pod."""
     repair = _ADDRESS_REPAIRS.get(cluster.network.cni, "release them with the plugin's tools")
@@ -46,7 +57,7 @@ def describe_exhausted_range(cluster: Cluster, node: str, event: Event) -> Findi
         code="network.exhausted",
         cause="network.exhausted",
         details=[
-            excerpt(event.summary),
+            quote_event(event),
             f"{SUSPECTED}deleted pods have leaked their addresses, or the range is too small",
         ],
         diagnose=[f"on {node}: sudo grep -F {error} {_KUBELET_LOG} | tail -n 3"],

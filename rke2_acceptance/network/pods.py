@@ -238,7 +238,7 @@ def wait_for_pods(
         elif warning and warning.address_exhaustion:
             findings.append(obstacles.describe_exhausted_range(sandbox.cluster, node, warning))
         else:
-            details = [f"last warning: {excerpt(warning.summary)}"] if warning else []
+            details = [f"last warning: {obstacles.quote_event(warning)}"] if warning else []
             findings.append(describe_untested_pod(sandbox, node, state, "did not start", details))
     return running, findings
 

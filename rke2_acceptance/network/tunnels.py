@@ -145,7 +145,7 @@ class _Comparison:
         setting = _INTERFACE_SETTINGS.get(self.evidence.cni, "the plugin's settings")
         return [
             (
-                f"if that is confirmed, choose the interface that connects {node} to the other nodes, "
+                f"if that is confirmed, choose the interface that connects {node} to its peers, "
                 f"with {setting}; the setting applies to every node"
             )
         ]
@@ -157,7 +157,7 @@ class _Comparison:
         if peer.tunnel:
             name = peer.tunnel.ifname
             comparison = f"{peer.name} sends to it through its own {name}"
-        elif end.announced.device:
+        elif end.announced.device and not end.host.backend.name:
             name = end.announced.device
             comparison = f"the annotations of its Node announce {name}"
         else:
@@ -388,7 +388,7 @@ class _Comparison:
         place = f"{own.endpoint} ({interface})" if interface else own.endpoint
         yield TunnelFault(
             end.name,
-            f"{end.name} expects pod traffic at {place}, and its pods are cut off",
+            f"{end.name} has its tunnel at {place}, and its pod traffic fails",
             comparison,
             "the network plugin has chosen the wrong interface",
             [f"kubectl describe node {end.name} | grep -E 'public-ip|IPv.Address|InternalIP'"],
@@ -399,4 +399,5 @@ class _Comparison:
 
 def _uses_forwarding_entries(link: Link) -> bool:
     """Return whether the device finds the other nodes by their MAC addresses."""
-    return link.linkinfo.info_kind == "vxlan" and link.ifname not in _CILIUM_TUNNELS
+    uses_ebpf = link.linkinfo.info_data.external or link.ifname in _CILIUM_TUNNELS
+    return link.linkinfo.info_kind == "vxlan" and not uses_ebpf

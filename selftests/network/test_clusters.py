@@ -130,9 +130,20 @@ def test_a_host_that_cannot_run_its_probes_is_unknown(tmp_path):
 
 
 @pytest.mark.thorough
-def test_loss_is_reported_as_loss(tmp_path):
-    outcome = run_network(tmp_path, fault("pod-packet-loss", node=NODE))
+@pytest.mark.parametrize("every", [2, 10])
+def test_loss_is_reported_as_loss(tmp_path, every):
+    outcome = run_network(tmp_path, fault("pod-packet-loss", node=NODE, every=every))
     assert outcome.summary == [f"FAIL network.loss {NODE}"]
+    assert f"did not arrive ({100 // every} %)" in outcome.findings[0]
+
+
+@pytest.mark.thorough
+def test_the_end_of_the_pods_lifetime_is_not_blamed_on_a_node(tmp_path):
+    outcome = run_network(tmp_path, fault("overlay-blocked"), limits={"trial_lives": 1})
+    assert {(finding.level, finding.code) for finding in outcome.findings} == {
+        ("UNKNOWN", "network.lifetime")
+    }
+    assert "limits.trial_lives" in outcome.findings[0]
 
 
 @pytest.mark.thorough

@@ -52,6 +52,7 @@ mtu 1450
 Udp: InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors SndbufErrors InCsumErrors IgnoredMulti
 Udp: 0 7 0 4 0 0 0 0 0
 Udp6NoPorts                     \t1
+Udp6OutDatagrams                \t2
 """
 FLANNEL = {
     "ifindex": 3,
@@ -76,6 +77,7 @@ def test_a_result_passes_fails_or_is_unreadable(kind, text, error):
     assert report.errors.get(probe) == error
     assert (probe in report.unreadable) is (error is None)
     assert (report.mtu, report.datagrams) == (1450, {4: 7, 6: 1})
+    assert report.sent == {4: 4, 6: 2}
 
 
 def test_damaged_output_accounts_for_every_probe_and_never_raises():
@@ -102,6 +104,12 @@ def test_damaged_output_accounts_for_every_probe_and_never_raises():
 )
 def test_the_backend_is_the_outermost_tunnel_of_the_plugin(links, backend):
     assert hosts.find_backend(json.dumps(links)) == backend
+
+
+@pytest.mark.parametrize("noise", ["fan-map ", "fan-map 250.0.0.0/8:192.0.2.0/24 "])
+def test_the_text_that_ubuntu_prints_into_the_json_is_ignored(noise):
+    text = json.dumps([FLANNEL]).replace('"id": 1', f'"id": 1{noise}')
+    assert hosts.find_backend(text) == Backend("VXLAN", 8472, 50, "flannel.1")
 
 
 def test_only_valid_addresses_reach_a_command():

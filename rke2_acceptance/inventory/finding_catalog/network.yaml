@@ -53,7 +53,7 @@ network.loss:
   meaning: Some of the packets between pods are lost.
   limit: >-
     It fails if two bursts in a row each lose 3 % of at least 250 datagrams, or if several probes
-    keep alternating between passing and failing. It warns about one such probe.
+    of a node keep alternating between passing and failing. It warns about one such probe.
   repair: Relieve or replace the link or the node, or enlarge the conntrack table.
 
 network.services:

@@ -39,10 +39,10 @@ EXPECTED_CARDS: Final = {
         "network", _AGENT, cause="no IP addresses available", evidence="no IP addresses available"
     ),
     "webhook-port-closed": ExpectedCard(
-        "health", (faults.WEBHOOK,), cause="webhook", evidence="8443|calling_webhook_error"
+        "health", (faults.WEBHOOK,), cause="8443: connect: connection refused", evidence=":8443"
     ),
     "containerd-frozen": ExpectedCard(
-        "health", _AGENT, cause="containerd does not answer", evidence="deadline exceeded"
+        "health", _AGENT, cause="containerd hangs", evidence=r"deadline exceeded|\d T.* containerd"
     ),
     "kubelet-bad-flag": ExpectedCard(
         "health",
@@ -50,7 +50,7 @@ EXPECTED_CARDS: Final = {
         cause="unknown flag: --container-runtime",
         evidence="unknown flag: --container-runtime",
     ),
-    "etcd-frozen": ExpectedCard("health", _SERVER, cause="frozen", evidence=r" T\w* .*etcd"),
+    "etcd-frozen": ExpectedCard("health", _SERVER, cause="etcd hangs", evidence=r"\d T.* etcd"),
     "etcd-port-in-use": ExpectedCard(
         "health",
         _SERVER,

@@ -142,6 +142,8 @@ def _free_etcd_port() -> None:
 def _reset_back_off() -> None:
     """Restart the server's kubelet, which would wait for minutes before it starts etcd again."""
     _send_signal(_SERVER, "kubelet", "KILL")
+    # An API server without etcd lets requests hang, which delays a new kubelet by two minutes.
+    _send_signal(_SERVER, "kube-apiserver", "KILL")
 
 
 def _cut_off_servers() -> None:

@@ -112,7 +112,6 @@ SECRETBOX = [configure("secrets-encryption-provider: secretbox\n", f"rke-cp0{n}"
 STARTED_WITH_SECRETBOX = [
     node_args("--secrets-encryption-provider", "secretbox", node=f"rke-cp0{n}") for n in "123"
 ]
-NEW_TOKEN = [token("new", f"rke-cp0{number}") for number in "123"]
 USES_S3 = node_args("--etcd-s3", "true")
 EXPIRED = "notAfter=Jan  1 00:00:00 2020 GMT\n"
 CASES = {
@@ -187,7 +186,6 @@ CASES = {
         "H6.no-copy",
         "FAIL",
         copy(taken=300),
-        *NEW_TOKEN,
         extra_snapshot(1, "s3", token_hash="theirs"),
         USES_S3,
     ),
@@ -197,8 +195,8 @@ CASES = {
         extra_snapshot(0, "s3", error={"message": "denied"}),
         USES_S3,
     ),
-    "earlier token": ("H6.token", "WARN", *NEW_TOKEN, extra_snapshot(30, token_hash="old")),
-    "different tokens": ("H6.token", "FAIL", *NEW_TOKEN, token("old", SERVER)),
+    "earlier token": ("H6.token", "WARN", extra_snapshot(30, token_hash="old")),
+    "different tokens": ("H6.token", "FAIL", token("old", SERVER)),
     "read-only root": ("H11.read-only", "FAIL", mount("/", "ro,relatime")),
     "read-only etcd": ("H11.read-only", "FAIL", mount(f"{DATA}/server/db", "rw,emergency_ro")),
     "read-only other mount": ("H11.read-only", "FAIL", mount("/var/lib/rancher/extra", "ro")),

@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.backup.token_hash import check_saved_token
 from rke2_acceptance.components.etcd.snapshot_files import (
     PAGE_BYTES,
     TRAILER_BYTES,
@@ -144,12 +145,19 @@ def _check_file(
         yield _build_finding(
             ctx, "H5.missing", host, f"the newest snapshot is listed, but {path} is gone"
         )
-    elif is_complete_archive(file) or not check_snapshot_intact(file, host, path):
+    elif _is_intact(ctx, file):
         ctx.facts[_VERIFIED_FILES_KEY].append(f"{host}:{path}:{file.size}:{file.modified}")
     else:
         yield _build_finding(
             ctx, "H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt"
         )
+
+
+def _is_intact(ctx: HealthContext, file: SnapshotFile) -> bool:
+    """Return whether a snapshot matches its trailer. An archive is unpacked on its server."""
+    if is_complete_archive(file):
+        return ctx.query(SnapshotFiles).is_archive_intact(file.host, file.path)
+    return not check_snapshot_intact(file, file.host, file.path)
 
 
 def _build_finding(
@@ -244,7 +252,9 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     local = [snapshot for snapshot in listed if not snapshot.in_s3]
     snapshots = sorted([*local, *uploads], key=lambda snapshot: snapshot.created)
     host = ctx.cluster.admin_host
-    yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
+    usable = [snapshot for snapshot in snapshots if not snapshot.defect]
+    yield from _check_tokens(ctx, usable)
+    yield from ctx.isolate("snapshots", check_saved_token(ctx, usable))
     for upload in list_failed_uploads(uploads):
         message = f"the newest upload, {upload.name}, {upload.defect}"
         diagnose = ("kubectl get etcdsnapshotfiles -o wide",)

@@ -20,7 +20,10 @@ STOPPED = fault("server-stopped", node=SERVER)
 CAUSES = {
     "H1.expiry": ("expired on", [REFUSED, fault("certificates-end", node=SERVER, days=-3)]),
     "H11.disk": ("100 % full", [REFUSED, STOPPED, fault("disk-full", host=SERVER)]),
-    "H10.quorum": ("lost its quorum", [fault("etcd-quorum-lost")]),
+    "H10.quorum": (
+        "lost its quorum: it does not answer on server-2, server-3",
+        [fault("etcd-quorum-lost")],
+    ),
     "H13.stopped": ("inactive", [REFUSED, STOPPED, fault("etcd-member-down", node=SERVER)]),
 }
 

@@ -131,7 +131,7 @@ class EtcdMembers(Observer):
         """Return the servers to whose members this one is not connected. This needs no quorum."""
         identity = f"{TLS}/etcd/peer-server-client"
         command = (
-            f"sudo -n {_CURL} --cacert {TLS}/etcd/peer-ca.crt --cert {identity}.crt"
+            f"sudo -n {_CURL} --http1.1 --cacert {TLS}/etcd/peer-ca.crt --cert {identity}.crt"
             f" --key {identity}.key https://127.0.0.1:2380/members"
         )
         result, metrics = yield (

@@ -171,13 +171,6 @@ def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]
     if main.level is Level.UNKNOWN and not main.cause:
         others = [finding for finding in problem.findings if finding.where != main.where]
     symptoms = [finding for finding in problem.symptoms if finding.level is not Level.UNKNOWN]
-    # Why a culprit's host cannot be reached is evidence, unlike the other UNKNOWN findings.
-    others += [
-        finding
-        for finding in problem.symptoms
-        if finding.cause == f"{finding.where} is unreachable"
-        if finding.where in {main.where, *main.suspects}
-    ]
     unchecked = unique_nonempty(
         finding.check for finding in everything if finding.level is Level.UNKNOWN
     )

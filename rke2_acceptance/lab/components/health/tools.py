@@ -73,6 +73,12 @@ def render_etcd_metrics(cluster: EtcdCluster, node: str) -> str:
         "etcd_server_quota_backend_bytes 2.147483648e+09",
         "etcd_server_slow_apply_total 0",
     ]
+    for member in cluster.members:
+        if member.node == node:
+            lines.append(f'etcd_server_id{{server_id="{member.id:x}"}} 1')
+        else:
+            is_active = int(member.node in cluster.alive_nodes)
+            lines.append(f'etcd_network_active_peers{{Remote="{member.id:x}"}} {is_active}')
     return "\n".join([*lines, ""])
 
 

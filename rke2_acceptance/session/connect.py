@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.queries.secrets import add_secret_listener
-from rke2_acceptance.session.state import CLIENT, CLUSTER
 from rke2_acceptance.session.sudo_password import load_sudo_password
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
@@ -30,15 +29,6 @@ def configure_sudo_password(config: pytest.Config) -> None:
     """Ask for the sudo password or read its file, and give it to every client of this run."""
     _Shared.sudo_password = load_sudo_password(config)
     config.add_cleanup(lambda: setattr(_Shared, "sudo_password", None))
-
-
-def get_shared_client(config: pytest.Config, live: LiveLine) -> RemoteClient:
-    """Return the client that discovery has opened, or a new one, with its progress on this line."""
-    if CLIENT not in config.stash:
-        config.stash[CLIENT] = create_client(config.stash[CLUSTER], live)
-        config.add_cleanup(config.stash[CLIENT].close)
-    config.stash[CLIENT].bastion.show_progress = live.show_progress
-    return config.stash[CLIENT]
 
 
 def create_client(cluster: Cluster, live: LiveLine) -> RemoteClient:

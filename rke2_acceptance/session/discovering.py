@@ -24,13 +24,14 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.commands.init import print_problems, run_init_command
-from rke2_acceptance.session.connect import create_client, get_shared_client
+from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.health.selection import resolve_checks
 from rke2_acceptance.session.health.waiting import get_wait_budget
 from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLIENT, CLUSTER, COMMAND_FAILED, RUN
 from rke2_acceptance.transport.errors import TransportError
 

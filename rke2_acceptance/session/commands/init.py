@@ -13,9 +13,9 @@ from rke2_acceptance.inventory.loader import InventoryError
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.findings import Finding, get_hint_label
 from rke2_acceptance.report.layout import wrap_text
-from rke2_acceptance.session.connect import get_shared_client
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
+from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLIENT, CLUSTER
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, get_hint_la
 from rke2_acceptance.queries.host.clocks import CLOCK_COMMAND, parse_skew
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse, Result
 from rke2_acceptance.queries.results import build_sudo_password_hint
-from rke2_acceptance.session.connect import get_shared_client
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
+from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLUSTER
 from rke2_acceptance.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING

@@ -61,6 +61,9 @@ def unify_json_options(config: pytest.Config) -> None:
     elif option.rke2_json and "--format" in list_accepted_options(config):
         option.rke2_format = "json"
         option.rke2_json = None
+    elif option.rke2_json and not step and "--json" not in list_shared_options(option.markexpr):
+        commands = _list_commands_with("--format")
+        raise pytest.UsageError(f"--json applies only to {commands} and the `status` of a roll")
 
 
 def runs_checks(config: pytest.Config) -> bool:

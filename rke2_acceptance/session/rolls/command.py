@@ -32,7 +32,6 @@ from rke2_acceptance.rolls.store import DamagedRollError, RollStore
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
-from rke2_acceptance.session.connect import get_shared_client
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
@@ -42,6 +41,7 @@ from rke2_acceptance.session.rolls.batches import BatchReservation
 from rke2_acceptance.session.rolls.procedure import ROLL, STATE_TITLE
 from rke2_acceptance.session.rolls.runner import RollRunner, RollScreen
 from rke2_acceptance.session.rolls.shared_state import SharedState
+from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import (
     CLIENT,
     CLUSTER,

@@ -20,7 +20,7 @@ import pytest
 
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.session.rolls import command
+from rke2_acceptance.session import shared_client
 from rke2_acceptance.session.rolls.procedure import ROLL
 from rke2_acceptance.transport.remote_client import RemoteClient
 from selftests.rolls.test_store import LocalHosts
@@ -95,4 +95,4 @@ def pytest_collection_finish():
 
 
 def pytest_configure():
-    command.create_client = FakeClient
+    shared_client.create_client = FakeClient

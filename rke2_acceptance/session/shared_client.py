@@ -1,0 +1,23 @@
+"""The one client that discovery and the command after it share."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.session.connect import create_client
+from rke2_acceptance.session.state import CLIENT, CLUSTER
+
+if TYPE_CHECKING:
+    import pytest
+
+    from rke2_acceptance.session.output.live import LiveLine
+    from rke2_acceptance.transport.remote_client import RemoteClient
+
+
+def get_shared_client(config: pytest.Config, live: LiveLine) -> RemoteClient:
+    """Return the client that discovery has opened, or a new one, with its progress on this line."""
+    if CLIENT not in config.stash:
+        config.stash[CLIENT] = create_client(config.stash[CLUSTER], live)
+        config.add_cleanup(config.stash[CLIENT].close)
+    config.stash[CLIENT].bastion.show_progress = live.show_progress
+    return config.stash[CLIENT]

@@ -77,7 +77,7 @@ def _parse_server_flags(arguments: Sequence[str]) -> dict[str, str]:
     remaining = list(arguments)
     while remaining:
         name, equals, value = remaining.pop(0).partition("=")
-        if name not in {"--cluster-reset", _RESTORE_PATH_OPTION, "--token"}:
+        if name not in {"--cluster-reset", _RESTORE_PATH_OPTION, "--token", "--etcd-s3"}:
             raise client.FatalError(f"flag provided but not defined: {name}")
         if name != "--cluster-reset" and not equals:
             if not remaining:

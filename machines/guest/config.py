@@ -45,7 +45,7 @@ class Config:
 
 
 def load_config(path: Path) -> Config:
-    """Read `config.yaml` and return the node's configuration.
+    """Read `config.yaml` and its drop-ins, and return the node's configuration.
 
     Raises:
         ValueError: The file is not a mapping, has no token, or has an invalid label.
@@ -54,9 +54,11 @@ def load_config(path: Path) -> Config:
     values = yaml.safe_load(path.read_text())
     if not isinstance(values, dict) or not values.get("token"):
         raise ValueError(f"{path}: a mapping with a token is required")
+    for drop_in in sorted(path.with_name(f"{path.name}.d").glob("*.yaml")):
+        values |= yaml.safe_load(drop_in.read_text()) or {}
     return Config(
         token=str(values["token"]),
-        server=values.get("server"),
+        server=values.get("server") or None,
         cluster_cidr=str(values.get("cluster-cidr", "10.42.0.0/16")),
         service_cidr=str(values.get("service-cidr", "10.43.0.0/16")),
         node_name=socket.gethostname(),

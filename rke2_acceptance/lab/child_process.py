@@ -75,11 +75,11 @@ class LabProcess:
 
     def apply_phase(self, phase: str) -> None:
         """Tell the lab to advance the cluster to a phase, and wait until it has."""
-        self._send({"apply": phase}, f"phase {phase}")
+        self.send({"apply": phase}, f"phase {phase}")
 
     def apply_scenario(self, path: Path) -> None:
         """Tell the lab to inject a scenario's faults, and wait until it has."""
-        self._send({"scenario": str(path.absolute())}, f"the scenario {path}")
+        self.send({"scenario": str(path.absolute())}, f"the scenario {path}")
 
     def start_roll_step(self, step: str, roll: Roll, node: str | None, *, authorized: bool) -> None:
         """Tell the lab's operator to prepare a step of a roll, and wait until that is done."""
@@ -87,9 +87,9 @@ class LabProcess:
         nodes = {name: progress.status for name, progress in roll.nodes.items()}
         members = {"nodes": nodes, "skipped": roll.skipped}
         request = {"step": step, "node": node, "authorized": authorized}
-        self._send(request | {"roll": summary | members}, f"the step {step}")
+        self.send(request | {"roll": summary | members}, f"the step {step}")
 
-    def _send(self, message: dict[str, Any], description: str) -> None:
+    def send(self, message: dict[str, Any], description: str) -> None:
         """Send a control message, and raise `LabProcessError` unless the lab confirms it."""
         assert self.process.stdin is not None
         try:

@@ -1,7 +1,9 @@
 """The `--lab` option, which starts the embedded lab and applies phases as an operator would."""
 
+import json
 import os
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -72,6 +74,37 @@ def pytest_rke2_roll_step_starting(
     if child := config.stash.get(_LAB_PROCESS_KEY, None):
         is_authorized = bool(getattr(config.option, "authorize", None))
         child.start_roll_step(step, roll, node, authorized=is_authorized)
+
+
+@pytest.hookimpl(specname="rke2_restore_step_starting", optionalhook=True)
+def pytest_rke2_restore_step_starting(
+    config: pytest.Config, directory: Path, snapshot: str | None, is_new: bool
+) -> None:
+    """Bring the new lab to where the printed commands have taken the previous ones."""
+    if not (child := config.stash.get(_LAB_PROCESS_KEY, None)):
+        return
+    child.apply_phase("checks")
+    if snapshot is not None:
+        child.send({"restore-files": str(directory), "snapshot": snapshot}, "the snapshot")
+    path = _get_printed_commands_path(child)
+    if is_new:
+        path.unlink(missing_ok=True)
+    for line in path.read_text("utf-8").splitlines() if path.exists() else ():
+        child.send(json.loads(line), "the printed commands")
+
+
+@pytest.hookimpl(specname="rke2_restore_step_passed", optionalhook=True)
+def pytest_rke2_restore_step_passed(config: pytest.Config, commands: list[str]) -> None:
+    """Keep the printed commands for the lab's operator, who runs them before the next step."""
+    if commands and (child := config.stash.get(_LAB_PROCESS_KEY, None)):
+        message = {"restore-commands": commands, "directory": str(Path.cwd())}
+        with _get_printed_commands_path(child).open("a", encoding="utf-8") as file:
+            print(json.dumps(message), file=file)
+
+
+def _get_printed_commands_path(child: LabProcess) -> Path:
+    """Return the file in the state directory, which has the lab's `runs/RUN/inventory.yaml`."""
+    return child.inventory.parents[2] / "restore-commands.jsonl"
 
 
 @pytest.hookimpl(trylast=True)

@@ -113,6 +113,10 @@ class Rules:
         """Return whether the gate's record stays valid after etcd was restored by hand."""
         return False
 
+    def survives_gated_restore(self, gate: Gate) -> bool:
+        """Return whether the gate's record stays valid after `rke2-acceptance restore`."""
+        return not gate.about_cluster
+
     def explain_deferral_ended(
         self, gate: Gate, get_later_facts: Callable[[str], Mapping[str, object]]
     ) -> str | None:

@@ -85,6 +85,7 @@ class Card:
         follow_up: The rows after those: what to do first, and what to run afterwards.
         selection: For ALL_PASSED, what has passed, such as `phase C`.
         is_health: Whether it is a health check's card, whose hints have one command per line.
+        is_unabridged: Whether it has instructions, of which no line may be left out.
     """
 
     status: CardStatus
@@ -96,6 +97,7 @@ class Card:
     follow_up: dict[str, list[str]] = field(default_factory=dict)
     selection: str = ""
     is_health: bool = False
+    is_unabridged: bool = False
 
     @property
     def label(self) -> str:

@@ -26,6 +26,8 @@ _WIDE_LABELS: Final = frozenset(
 )
 # A line for known_hosts, or the command that appends one.
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")
+# A command that a restore prints.
+_SSH_COMMAND = re.compile(r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
 _WORD = re.compile(r"\S*`[^`]{1,2000}`\S*|\S+")
 
@@ -108,7 +110,8 @@ def format_card(card: Card, max_rows: int | None = _MAX_ROWS) -> Iterator[str]:
         for row in rows if max_rows is None else _select_rows(card, label, rows, max_rows):
             margin = f"  {'' if label == previous_label else label:<{label_width}}"
             previous_label = label
-            if card.is_health and label in HINT_LABELS and _STEP_COMMAND.match(row):
+            is_step = card.is_health and label in HINT_LABELS and _STEP_COMMAND.match(row)
+            if is_step or _SSH_COMMAND.fullmatch(row):
                 yield margin + row
             else:
                 is_sentence = not card.is_health and _find_trailing_suite_command(row)
@@ -119,7 +122,7 @@ def format_card(card: Card, max_rows: int | None = _MAX_ROWS) -> Iterator[str]:
 def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list[str]:
     """Return the rows to show under one label when space is limited."""
     # A repair that is cut short can do more harm than none.
-    if card.is_urgent or (card.is_health and label == "fix") or not rows[max_rows + 1 :]:
+    if card.is_urgent or card.is_unabridged or (card.is_health and label == "fix") or not rows[max_rows + 1 :]:
         return rows
     if card.records and not card.is_health:
         # For the same reason, all steps of the first finding's hint are shown.

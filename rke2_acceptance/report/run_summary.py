@@ -123,6 +123,9 @@ def build_run_cards(
     `abort_reason` says what ended the run early, if anything did.
     """
     roll_run = log.rolls.runs.get(run_id)
+    kind = find_run_kind(record.key for record in records)
+    if kind and kind.build_cards and not abort_reason and len(records) >= selected_count:
+        return list(load_function(kind.build_cards)(records, log))
     cards = (
         roll_cards.build_roll_problem_cards(roll_run, records, log)
         if roll_run

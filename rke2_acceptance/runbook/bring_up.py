@@ -184,6 +184,11 @@ class _BringUpRules(Rules):
             gate.attestable_retroactively or precedes_restore or gate.id == "E.1"
         )
 
+    def survives_gated_restore(self, gate: Gate) -> bool:
+        """Keep what cannot be repeated. The runbook tests the loss of a server after a restore."""
+        is_done_once = self.survives_manual_restore(gate, has_workers=True)
+        return not gate.about_cluster or (is_done_once and gate.id != "C.6")
+
     def explain_deferral_ended(
         self, gate: Gate, get_later_facts: Callable[[str], Mapping[str, object]]
     ) -> str | None:

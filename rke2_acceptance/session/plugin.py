@@ -269,15 +269,15 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
         if run.current is not None:
             run.finish_gate(run.current)
         verdicts = [run.verdicts.get(key) for _, _, key in run.selected if key not in run.not_due]
-        if ROLL_REQUEST in session.config.stash:
-            # Passing its gates is not enough for a step, whose decision must be recorded too.
+        if COMMAND_FAILED in session.config.stash:
+            # A step of a roll must also record its decision, and a restore may accept a failure.
             verdicts = [Verdict.FAIL if session.config.stash[COMMAND_FAILED] else Verdict.PASS]
         status = compute_exit_status(
             exitstatus, verdicts, interrupted=signal_handler.received_signal is not None
         )
         # A test that is neither gate nor check may also have failed.
         status = status or int(bool(session.testsfailed))
-        if not status and ROLL_REQUEST not in session.config.stash:
+        if not status and COMMAND_FAILED not in session.config.stash:
             status = int(run.is_stopped_by_open_undo())
         if not status and session.config.option.rke2_fail_on == "warning":
             status = _apply_fail_on_warning(run)

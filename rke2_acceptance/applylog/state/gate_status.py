@@ -20,6 +20,7 @@ from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.gates import Gate
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_first_names
+from rke2_acceptance.applylog.restore import RESTORE_ID
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure import procedure
 from rke2_acceptance.procedure.gate import Step
@@ -270,6 +271,8 @@ class StatusEvaluator:
         if record.key in self._historical.invalidated and (
             restore_line := self._historical.manual_restore_line
         ):
+            if RESTORE_ID in restore_line.fields:
+                return f"does not count: older than the restore of {_format_line_time(restore_line)}"
             return (
                 f"does not count: etcd was restored by hand (detected "
                 f"{_format_line_time(restore_line)})"

@@ -29,6 +29,7 @@ from rke2_acceptance.applylog.state.drills import SUCCESS_OUTCOMES, UndoTracker,
 from rke2_acceptance.applylog.state.rolls import RollHistory
 from rke2_acceptance.applylog.state.valid_records import ValidRecords
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.run_kinds import find_run_kind
 from rke2_acceptance.procedure.gate import GateScope
 from rke2_acceptance.procedure.procedure import ALL_PARTS, TaskGraph
 from rke2_acceptance.queries.milestones import BEGIN
@@ -220,6 +221,11 @@ class LogState:
     def _add_expanded_line(self, line: LogLine) -> None:
         """Update the gate results, pending undos and health history from one log line."""
         record = history.parse_gate_record(line)
+        if record and find_run_kind([record.gate]):
+            # The gates of a restore count only for the run that they are in.
+            record = None
+        if line.kind is LineKind.STEP:
+            self.rolls.add_events(line)
         self.current.add_line(line, record)
         self.historical.add_line(line, record)
         self.undo_tracker.add_line(line, record, self.current.identity)

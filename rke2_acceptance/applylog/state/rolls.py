@@ -132,10 +132,7 @@ class RollHistory:
         """Update the history with the next line of a roll's run."""
         run = self.runs.get(line.run) or self._add_run(line)
         run.procedure = _get_text(line, "procedure")
-        for entry in list_or_empty(line.fields.get("roll_events")):
-            with suppress(ValueError, OverflowError):
-                event = RollEvent.from_json(entry)
-                self._get_or_add(event.roll_id).add_event(event)
+        self.add_events(line)
         if not isinstance(roll_id := line.fields.get("instance"), str):
             return
         roll, run.roll_id = self._get_or_add(roll_id), roll_id
@@ -149,6 +146,13 @@ class RollHistory:
         for gate, reason in dict_or_empty(line.fields.get("left_out_gates")).items():
             node = _get_text(line, "node")
             roll.left_out[f"{gate}[{node}]" if node else gate] = str(reason)
+
+    def add_events(self, line: LogLine) -> None:
+        """Add the events in a line, which a roll's run or a restore has logged."""
+        for entry in list_or_empty(line.fields.get("roll_events")):
+            with suppress(ValueError, OverflowError):
+                event = RollEvent.from_json(entry)
+                self._get_or_add(event.roll_id).add_event(event)
 
     def list_new_events(self, events: Iterable[RollEvent]) -> list[RollEvent]:
         """Return those of the events that the log does not contain yet."""

@@ -22,6 +22,7 @@ from rke2_acceptance.applylog.record import (
     dict_or_empty,
     parse_name_set,
 )
+from rke2_acceptance.applylog.restore import RESTORE_ID
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.milestones import LOCKING
@@ -82,6 +83,11 @@ class ValidRecords:
             self.restore_line, self._members, self._revisions = line, {}, {}
             if not self.across_restores:
                 self._invalidate_records(_survives_restore_drill)
+        elif line.kind is LineKind.STEP and RESTORE_ID in line.fields:
+            self.manual_restore_line = line
+            self._members = {}
+            self._revisions = {}
+            self._invalidate_records(_survives_gated_restore)
         elif line.kind is LineKind.STEP and line.fields.get("step") == LOCKING:
             attempts = self._open_attempts.setdefault(str(line.fields.get("gate")), {})
             attempts.setdefault(line.run, line)
@@ -197,6 +203,12 @@ def _survives_restore_drill(record: GateRecord) -> bool:
     if gate and gate.drill:
         return gates.get_rules(gate.id).stays_done_after_restore(gate)
     return _is_cluster_independent(record)
+
+
+def _survives_gated_restore(record: GateRecord) -> bool:
+    """Return whether the record stays valid after a restore with `rke2-acceptance restore`."""
+    gate = gates.find_gate(record.gate)
+    return gate is not None and gates.get_rules(gate.id).survives_gated_restore(gate)
 
 
 def _is_retroactive_attestation(record: GateRecord) -> bool:

@@ -27,6 +27,7 @@ class Form(Enum):
     HOSTS = auto()
     IMAGE = auto()
     LABELS = auto()
+    NUMBER = auto()
     OTHER = auto()
     PATH = auto()
     SCHEDULE = auto()

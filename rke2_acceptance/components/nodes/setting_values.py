@@ -46,6 +46,7 @@ _PATTERNS: Final = {
     Form.HOSTS: _HOST,
     Form.URL: rf"(?i:https?://([\w.-]+|\[[0-9a-f:.]+\])(:\d+)?(/[a-z]{{0,15}})?)|({_HOST}):\d+",
     Form.PATH: _PATH,
+    Form.NUMBER: "[0-9]{1,13}",
     Form.LABELS: rf"{_LABEL_KEY} *= *({_LABEL_NAME})?",
     Form.TAINTS: rf"{_LABEL_KEY}(=({_LABEL_NAME})?)?:(NoSchedule|PreferNoSchedule|NoExecute)",
     Form.IMAGE: r"[a-z0-9./:_-]+:v[\w.+-]+(@sha256:[0-9a-f]{64})?",
@@ -60,6 +61,7 @@ FILE_FLAG: Final = re.compile(r"(.*-)?(config|kubeconfig|(config|policy|ca|cert|
 _FORMS_BY_COMPONENT_FLAG: Final = {
     f"{FILE_FLAG.pattern}|config-dir|root-dir": Form.PATH,
     "listen-.*-urls": Form.URL,
+    "quota-backend-bytes": Form.NUMBER,
     "fail-cgroupv1": Form.BOOLEAN,
     "node-labels": Form.LABELS,
     "register-with-taints": Form.TAINTS,

@@ -67,7 +67,7 @@ KEEPALIVED_CONF_PATH = "/etc/keepalived/keepalived.conf"
 RKE2_CONFIG_PATH = "/etc/rancher/rke2/config.yaml"
 
 _INSTALLER_PROGRAM = "/usr/lib/lab/install-rke2-release"
-_INSTALLER_SCRIPT = f"#!/bin/sh\nexec {_INSTALLER_PROGRAM}\n".encode()
+INSTALLER_SCRIPT = f"#!/bin/sh\nexec {_INSTALLER_PROGRAM}\n".encode()
 _ETC_PASSWD = """\
 root:x:0:0:root:/root:/bin/bash
 daemon:x:1:1:daemon:/usr/sbin:/usr/sbin/nologin
@@ -458,7 +458,7 @@ def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     layers.write_manifests(world, host)
     layers.link_process(host)
     files.add_binary(_INSTALLER_PROGRAM, "install-rke2-release")
-    files.add_file(f"{machine.home}/install.sh", _INSTALLER_SCRIPT, 0o755, machine.user)
+    files.add_file(f"{machine.home}/install.sh", INSTALLER_SCRIPT, 0o755, machine.user)
     files.add_file(f"{host.data_dir}/agent/server-ca.crt", lambda: pki.server_ca.certificate, 0o600)
     files.add_file(f"{host.data_dir}/agent/client-ca.crt", lambda: pki.client_ca.certificate, 0o600)
     files.add_binary(f"{prefix}/bin/rke2", "rke2", size=104_857_600)

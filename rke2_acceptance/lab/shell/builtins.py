@@ -35,6 +35,8 @@ async def _run_state_builtin(call: Invocation) -> None:
             shell.arguments = shell.arguments[int(count[0]) if count else 1 :]
         case ["trap", line, "EXIT" | "0"]:
             shell.exit_trap = "" if line == "-" else line
+        case ["trap", _, "TERM"]:
+            pass  # The lab ends a process by cancelling it, without a signal.
         case ["umask"]:
             call.print_lines(f"{shell.umask:04o}")
         case ["umask", mask] if not mask.strip("01234567"):

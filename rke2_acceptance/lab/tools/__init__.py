@@ -19,7 +19,7 @@ _UBUNTU_PROGRAMS = {
     ),
     "tools.network": ("ip", "nc.openbsd", "ping"),
     "tools.shells": ("bash", "dash", "env", "false", "flock", "runuser", "sudo", "true", "xargs"),
-    "tools.storage": ("dd", "df", "findmnt"),
+    "tools.storage": ("dd", "df", "findmnt", "tar"),
     "tools.system": (
         "dpkg-query",
         "getent",

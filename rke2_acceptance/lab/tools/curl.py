@@ -99,6 +99,7 @@ async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiRespo
     ):
         members = [
             {"id": member.id, "peerURLs": [member.peer_url], "name": member.name}
+            | ({"isLearner": True} if member.learner else {})
             for member in etcd.members
         ]
         return ApiResponse(200, format_compact_json(members))

@@ -1,8 +1,10 @@
-"""dd, df and findmnt, which copy parts of files and report disk space and mounts."""
+"""dd, tar, df and findmnt, which copy files and report disk space and mounts."""
 
+import io
 import re
+import tarfile
 
-from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, FileError
+from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, FileError, FileType
 from rke2_acceptance.lab.shell.streams import Stdin
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
@@ -50,6 +52,26 @@ def _write_dd_output(call: Invocation, target: str | None, content: bytes) -> No
         content = bytes([content[0] ^ 1]) + content[1:]
         call.world.faults.corrupt_copy_hosts.discard(call.host.name)
     call.files.write(call.make_absolute(target), content, call.user, append=True)
+
+
+async def tar(call: Invocation) -> None:
+    """Emulate `tar [-h] -c -f ARCHIVE -C DIRECTORY NAME`, for regular files only."""
+    options = call.parse_options("-c -h", "-f -C", rc=2)
+    if {"-c", "-f", "-C"} - options.values.keys() or len(options.positional) != 1:
+        raise UsageError("tar: the lab knows only `-c -f ARCHIVE -C DIRECTORY NAME`", 2)
+    directory = call.make_absolute(options.values["-C"])
+    buffer = io.BytesIO()
+    with call.report_file_errors(options.positional[0], 2):
+        root, _ = call.files.resolve(f"{directory}/{options.positional[0]}", call.user)
+        with tarfile.open(fileobj=buffer, mode="w") as archive:
+            for path in call.files.walk(root):
+                if call.files.get_entry(path).kind is FileType.FILE:
+                    content = call.read_file(path)
+                    member = tarfile.TarInfo(path.removeprefix(f"{directory}/"))
+                    member.size = len(content)
+                    archive.addfile(member, io.BytesIO(content))
+        target = call.make_absolute(options.values["-f"])
+        call.files.write(target, buffer.getvalue(), call.user, mode=0o666 & ~call.shell.umask)
 
 
 async def df(call: Invocation) -> None:

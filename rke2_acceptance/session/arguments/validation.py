@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.run_kinds import list_selected_kinds
+from rke2_acceptance.inventory.run_kinds import list_selected_kinds, list_shared_options
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.parsing import (
@@ -149,7 +149,9 @@ def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
         or any("health" in path for path in config.args)
         or option.markexpr.strip() == "upgrade_check"
     )
-    if not has_selection or any(map(config.getoption, _INVENTORY_OPTIONS)):
+    shared = list_shared_options(option.markexpr)
+    refused = (name for name in _INVENTORY_OPTIONS if format_option_name(name) not in shared)
+    if not has_selection or any(map(config.getoption, refused)):
         yield invocation.format_inventory_required(config)
 
 

@@ -6,7 +6,9 @@ directory has the same consequences as on a real server.
 
 import json
 import math
+import re
 from functools import partial
+from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
@@ -174,7 +176,8 @@ async def _join_cluster(world: World, host: Host, mode: RejoinOutcome) -> bool:
 
 def _find_joinable_cluster(world: World, host: Host) -> EtcdCluster | None:
     """Return the cluster behind the endpoint if it is ready and has no learner, or else None."""
-    connection = world.connect(host, world.layout.join_endpoint.host, SUPERVISOR_PORT)
+    server = urlsplit(_read_server_url(host)).hostname or world.layout.join_endpoint.host
+    connection = world.connect(host, server, SUPERVISOR_PORT)
     if (
         connection.outcome is not TcpOutcome.OPEN
         or connection.host is None
@@ -214,8 +217,17 @@ async def _promote_learner(world: World, host: Host, member: EtcdMember) -> None
 
 
 def is_bootstrap_server(host: Host) -> bool:
-    """Return whether the host's config.yaml names no server to join."""
-    return b"\nserver:" not in b"\n" + host.files.read("/etc/rancher/rke2/config.yaml")
+    """Return whether the host's config.yaml and its drop-ins name no server to join."""
+    return not _read_server_url(host)
+
+
+def _read_server_url(host: Host) -> str:
+    """Return the last value of `server` in the host's configuration, or an empty string."""
+    main = "/etc/rancher/rke2/config.yaml"
+    paths = [main, *(f"{main}.d/{name}" for name in host.files.list_directory(f"{main}.d"))]
+    text = b"\n".join(host.files.read(path) for path in paths if host.files.exists(path))
+    urls = re.findall(r'(?m)^\s*"?server"?: *"?([^"\s]*)', text.decode(errors="replace"))
+    return str(urls[-1]) if urls else ""
 
 
 async def _fail_on_corrupt_database(world: World, host: Host, content: bytes) -> bool:

@@ -111,8 +111,10 @@ def _start_agent(world: World, host: Host) -> None:
     )
     boot = host.boot_id
 
-    def started() -> None:
+    async def start() -> None:
+        may_start = await servers.run_start_preconditions(world, host, AGENT_UNIT)
         if host.boot_id == boot and host.units[AGENT_UNIT].active == "activating":
-            actions.start_unit(world, host, AGENT_UNIT)
+            (actions.start_unit if may_start else actions.stop_unit)(world, host, AGENT_UNIT)
 
-    world.timeline.call_later(world.delays.supervisor_start, started)
+    timeline = world.timeline
+    timeline.call_later(world.delays.supervisor_start, lambda: timeline.start_task(start()))

@@ -89,7 +89,7 @@ def _pop_data_dir(call: Invocation) -> str:
 async def _run_server_command(call: Invocation, arguments: list[str]) -> int:
     """Simulate `rke2 server`, which the lab supports only with --cluster-reset."""
     values = dict(argument.partition("=")[::2] for argument in arguments)
-    if unknown := sorted(set(values) - {"--cluster-reset", _RESTORE_PATH_OPTION}):
+    if unknown := sorted(set(values) - {"--cluster-reset", _RESTORE_PATH_OPTION, "--etcd-s3"}):
         raise UsageError(f"Incorrect Usage: flag provided but not defined: {unknown[0]}")
     if call.user != "root":
         return journal.fail_with_fatal_log(

@@ -35,7 +35,7 @@ def list_drop_in_paths(host: Host, unit: str) -> list[str]:
     ]
 
 
-async def _run_start_preconditions(world: World, host: Host, unit: str) -> bool:
+async def run_start_preconditions(world: World, host: Host, unit: str) -> bool:
     """Run the drop-ins' assertions and `ExecStartPre` commands; return whether all succeed."""
     text = "\n".join(host.files.read(path).decode() for path in list_drop_in_paths(host, unit))
     lines = [
@@ -121,7 +121,7 @@ def stop_rke2_server(world: World, host: Host) -> None:
 
 async def _restart_until_started(world: World, host: Host) -> int:
     """Start rke2-server, retrying until it succeeds; return 1 if a precondition fails."""
-    if not await _run_start_preconditions(world, host, SERVER_UNIT):
+    if not await run_start_preconditions(world, host, SERVER_UNIT):
         host.units[SERVER_UNIT] = host.units[SERVER_UNIT].as_stopped()
         return 1
     while not await _start_once(world, host):

@@ -40,6 +40,7 @@ _VERBS_IMPLIED_BY_NOW = {"enable": "start", "disable": "stop", "mask": "stop"}
 
 _SUPPORTED_PROPERTY_PATTERN = re.compile(
     r"(TimeoutStartSec|EnvironmentFile|AccuracySec|RemainAfterExit|RestartSec)=.*"
+    r"|(KillMode|Delegate|LimitNOFILE|TasksMax)=\w+"
     r"|Type=oneshot|Restart=(no|on-failure)|Standard(Output|Error)=append:/.*"
 )
 _SECONDS_PER_UNIT = {
@@ -111,6 +112,7 @@ def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptio
         "ExecMainStatus": str(unit.status),
         "MainPID": str(unit.pid),
         "ExecStart": "",
+        "Environment": "",
         "EnvironmentFiles": "",
         "Id": name,
         "Names": name,
@@ -318,6 +320,8 @@ async def _start_unit(call: Invocation, name: str, options: ParsedOptions) -> in
     world, host = call.world, call.host
     if host.units[name].active == "active":
         return 0
+    if name == AGENT_UNIT and not await servers.run_start_preconditions(world, host, name):
+        return call.fail(f"Assertion failed on job for {name}.")
     takes_time = name == SERVER_UNIT or (name == AGENT_UNIT and layers.needs_new_pods(host))
     if not takes_time or not world.timeline.is_running:
         actions.start_unit(world, host, name)

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from rke2_acceptance.lab.components.restore import operator  # noqa: F401 registers control lines
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_choice, require_host
 from rke2_acceptance.lab.model.injected_faults import (
     ClusterResetOutcome,

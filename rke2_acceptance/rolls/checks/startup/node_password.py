@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Result
     from rke2_acceptance.rolls.checks.context import RollContext
 
-_PASSWORD_PATH: Final = "/etc/rancher/node/password"
+PASSWORD_PATH: Final = "/etc/rancher/node/password"
 # RKE2 stores `$1:<salt>:<log2 of N>:<r>:<p>:<key>` of scrypt. The cost is limited to its own.
 _HASH: Final = re.compile(r"\$1:((?:[0-9a-f]{2})+):([1-9]|1[0-5]):8:1:([A-Za-z0-9+/]{86})")
 _SCRYPT_MEMORY_BYTES: Final = 64 * 1024 * 1024
@@ -52,10 +52,10 @@ def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
     """Yield the requests and the findings for one node."""
     name = f"{node.name}.node-password.rke2"
     files, response = yield (
-        roll.query(PrivateFiles).read.subquery(node, [_PASSWORD_PATH]),
+        roll.query(PrivateFiles).read.subquery(node, [PASSWORD_PATH]),
         KubeGet(Secret.path_of(name, "kube-system"), roll.limits.kubectl, secret=True),
     )
-    file = files[_PASSWORD_PATH]
+    file = files[PASSWORD_PATH]
     try:
         is_rejected = _is_rejected(file, response)
     except InconclusiveError:
@@ -67,7 +67,7 @@ def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
     if is_rejected:
         state = "is not the one that it has registered" if file.exists else "is missing"
         yield Finding(
-            f"{_PASSWORD_PATH} {state}, so the servers would reject the node",
+            f"{PASSWORD_PATH} {state}, so the servers would reject the node",
             hint=Fix(
                 "restore the file; if it is lost, run this right before the restart: "
                 f"kubectl -n kube-system delete secret {name}"
@@ -80,14 +80,14 @@ def _is_rejected(file: PrivateFile, response: Result) -> bool:
     """Return whether the Secret has another password's hash. Without one, any password will do."""
 
     def verify(text: str) -> bool:
-        return _matches_hash(file, parse_object(text, Secret).read_text("hash"))
+        return matches_hash(file, parse_object(text, Secret).read_text("hash"))
 
     return parse_response_or_none(response, verify) is False
 
 
 # A gate runs several times while its requests are collected, and scrypt is slow on purpose.
 @lru_cache(maxsize=1024)
-def _matches_hash(file: PrivateFile, stored: str) -> bool:
+def matches_hash(file: PrivateFile, stored: str) -> bool:
     """Return whether the password in the file has the stored hash."""
     if not (match := _HASH.fullmatch(stored)):
         raise ParseError("the hash of the node password has an unknown format")

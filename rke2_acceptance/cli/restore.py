@@ -1,0 +1,60 @@
+"""`rke2-acceptance restore STEP`: translates its arguments into `pytest -m restore_STEP`.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rke2_acceptance.cli.arguments import select_options, split_positional
+from rke2_acceptance.cli.help import Help
+from rke2_acceptance.cli.usage import UsageError
+from rke2_acceptance.inventory.run_kinds import RESTORE_STEPS
+from rke2_acceptance.inventory.text import quote_argument, suggest_names
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS, add_prefixes
+from rke2_acceptance.session.commands import launcher
+from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
+
+_DESCRIPTION: Final = (
+    "Gate the restore of an etcd snapshot, or the rollback of an upgrade. The suite observes the "
+    "nodes, and you run the commands that it prints.\n"
+    "Exit status: 0 do what was printed; 1 do not go on; 2 interrupted; "
+    "3 the log cannot be written; 4 refused."
+)
+_TARGET_OPTIONS: Final = ("--inventory", "--ssh", "--ssh-config", "--reports", "--operator", "--lab")
+_HELP_OF_SHARED_OPTIONS: Final = {
+    "--token-file": "the server token of the snapshot's time (default: the inventory's)",
+    "--to": "with --rollback: the version to install (default: the snapshot's)",
+    "--accept": "accept a risk that a step has named",
+    "--no-wait": "exit 1 at once instead of waiting",
+    "--authorize": "the person who authorizes the downtime, and who accepts or declares",
+}
+
+
+def describe(step: str | None) -> Help:
+    """Return the help of one step, or of the whole command."""
+    own = (*OPTIONS_BY_STEP[step], "--authorize", "--window") if step and step != "status" else ()
+    options = select_options(*own, *_TARGET_OPTIONS, *(SUDO_OPTIONS if step else ()))
+    for name in options.keys() & _HELP_OF_SHARED_OPTIONS.keys():
+        options[name] = options[name] | {"help": _HELP_OF_SHARED_OPTIONS[name]}
+    return Help(f"restore {step or 'STEP'} [OPTIONS]", _DESCRIPTION, options, steps=RESTORE_STEPS)
+
+
+def main(arguments: list[str]) -> int:
+    """Run a step of a restore, and return the exit status."""
+    words, options = split_positional(arguments)
+    steps = f"The steps are {', '.join(RESTORE_STEPS)}."
+    if not words:
+        raise UsageError(f"restore needs a step. {steps}")
+    step, *rest = words
+    if step not in RESTORE_STEPS:
+        suggestion = suggest_names(step, list(RESTORE_STEPS))
+        raise UsageError(f"{quote_argument(step)} is not a step. {suggestion}{steps}")
+    if step == "before" and len(rest) == 1 and not any("--snapshot" in word for word in options):
+        options.append(f"--snapshot={rest.pop()}")
+    if rest:
+        raise UsageError(f"restore {step} takes only options, not {quote_argument(rest[0])}")
+    if any(option.startswith("-m") for option in options):
+        raise UsageError(f"restore {step} selects its gates itself, so leave out -m")
+    return launcher.main(["-m", f"restore_{step}", *add_prefixes(options)])

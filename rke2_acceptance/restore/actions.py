@@ -1,0 +1,72 @@
+"""The possible answers to the question of what to do next in a restore."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, TypeAlias
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rke2_acceptance.restore.state import NodeState
+
+
+@dataclass(frozen=True, slots=True)
+class NodeCommand:
+    """One step of `node.sh` on one node."""
+
+    node: str
+    step: str
+    arguments: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """What the operator may do now. Its commands are safe in any order, and at any later time."""
+
+    title: str
+    commands: tuple[NodeCommand, ...]
+    note: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """Something is in progress. The condition is worded to follow "waiting until"."""
+
+    condition: str
+
+
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """Nothing may be done now.
+
+    Attributes:
+        has_failed: Whether a reset or a rejoin has failed, so that only the lead may go on.
+        allows_normal_start: Whether the lead may choose to start the restored server.
+    """
+
+    findings: tuple[str, ...]
+    has_failed: bool = False
+    allows_normal_start: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """No action is left."""
+
+
+Decision: TypeAlias = Action | Wait | Stop | Done
+
+
+def build_action(
+    title: str, nodes: Iterable[NodeState], step: str, *arguments: str, note: str = ""
+) -> Action | None:
+    """Return the action that runs a step on each of these nodes, or None if there are none."""
+    commands = tuple(NodeCommand(state.name, step, arguments) for state in nodes)
+    return Action(title, commands, note) if commands else None
+
+
+def build_stop(findings: Iterable[str]) -> Stop | None:
+    """Return a stop with these findings, or None if there are none."""
+    collected = tuple(findings)
+    return Stop(collected) if collected else None

@@ -1,0 +1,185 @@
+"""The checks of `restore after`."""
+
+from __future__ import annotations
+
+import posixpath
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final, cast
+
+from rke2_acceptance.components.etcd.members import EtcdMetrics
+from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_snapshot_intact
+from rke2_acceptance.components.nodes.api import Api, check_api_ready
+from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
+from rke2_acceptance.components.nodes.journal import Journals
+from rke2_acceptance.components.restore.journal import check_journal_becomes_clean
+from rke2_acceptance.health import registry
+from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.kube.objects import parse_response
+from rke2_acceptance.queries.prefetch import prefetch
+from rke2_acceptance.queries.requests import KubeGet
+from rke2_acceptance.restore import conditions, scripts
+from rke2_acceptance.rolls.checks.skips import leave_out_nodes
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.prefetch import BatchClient
+    from rke2_acceptance.restore.context import RestoreContext
+
+# These are the health checks of nodes, pods, volumes, controllers and DNS.
+_WORKLOAD_CHECKS: Final = ("H16", "H17", "H20", "H30", "H31")
+_RUN_NEXT: Final = "`rke2-acceptance restore next` prints what is left to do"
+
+
+def get_running_cluster(ctx: RestoreContext) -> Cluster:
+    """Return the cluster without the nodes that are declared off."""
+    return leave_out_nodes(ctx.cluster, ctx.attempt.off, "")
+
+
+def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding for each node that was not started, or has a guard or a changed `server`."""
+    observation = ctx.observation
+    yield from conditions.check_nodes_accounted_for(observation)
+    started = {state.name for state in observation.list_marked(ctx.attempt.id, "started")}
+    if not ctx.attempt.has_reset:
+        yield Finding("the snapshot has not been restored", hint=_RUN_NEXT)
+        return
+    for name, state in observation.nodes.items():
+        if name not in started:
+            yield Finding("was not started by this restore", where=name, hint=_RUN_NEXT)
+        elif state.has_guard or state.has_open_attempt:
+            yield Finding("still has the start guard", where=name, hint=_RUN_NEXT)
+        elif state.settings.error:
+            yield Finding(state.settings.error, level=Level.UNKNOWN)
+        elif state.settings.has_server_drop_in:
+            hint = Fix(f"remove {state.settings.config_file}.d/{scripts.SERVER_DROP_IN}")
+            yield Finding("`server` has not been put back", where=name, hint=hint)
+
+
+def check_one_etcd_cluster(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield findings unless the running servers are the voters of one etcd without an alarm."""
+    cluster = get_running_cluster(ctx)
+    yield from conditions.check_quorum(cluster, ctx.observation)
+    states = [ctx.observation.nodes[node.name] for node in cluster.etcd_nodes]
+    ctx.facts["servers"] = list(map(conditions.describe_server, states))
+    if len({frozenset(state.members) for state in states}) > 1:
+        yield Finding("the servers do not list the same etcd members")
+    for state in states:
+        if len(state.members) > len(states):
+            yield Finding(f"etcd lists {conditions.format_members(state)}", where=state.name)
+        alarms = ctx.query(EtcdMetrics).alarms(state.node)
+        if alarms is None:
+            yield Finding("etcd's alarms cannot be read", where=state.name, level=Level.UNKNOWN)
+        elif alarms:
+            hint = "`rke2-acceptance health` shows the repair"
+            yield Finding(f"etcd has the {', '.join(alarms)}", where=state.name, hint=hint)
+
+
+def check_endpoint_serves_snapshot(ctx: RestoreContext) -> Iterator[str]:
+    """Yield findings unless the endpoint and every API server have the snapshot's identity."""
+    cluster = get_running_cluster(ctx)
+    if ctx.attempt.off:
+        # Neither the credentials nor the tunnels may come from a node that is off.
+        ctx.run.client.extend(cluster.with_skipped_nodes)
+    yield from check_api_ready(Api(cluster, ctx.client).readyz_through_vip(), cluster)
+    request = KubeGet("/api/v1/namespaces/kube-system", ctx.limits.api_request)
+    uids = {node.name: ctx.observation.nodes[node.name].uid for node in cluster.api_servers}
+    response = ctx.client.send([request])[request]
+    uids[str(cluster.api_endpoint)] = parse_response(response, parse_kube_system_uid)
+    for where, uid in uids.items():
+        if uid != ctx.attempt.uid:
+            expected = f"expected the snapshot's {ctx.attempt.uid}"
+            yield Finding(f"kube-system has the UID {uid or 'none'}", where=where, expected=expected)
+
+
+def check_journal_since_start(ctx: RestoreContext, node: Node) -> Findings:
+    """Return findings about crashes and corruption since the server's printed start."""
+    since = ctx.observation.nodes[node.name].started_at
+    read_journal = partial(ctx.query(Journals).for_node.refresh, node, since)
+    return check_journal_becomes_clean(read_journal, ctx.wait, ctx.limits, 0)
+
+
+def check_new_snapshot(ctx: RestoreContext) -> Findings:
+    """Return findings unless a server has a complete snapshot of the restored cluster."""
+    files = ctx.query(SnapshotFiles)
+    for node in get_running_cluster(ctx).etcd_nodes:
+        started_at = ctx.observation.nodes[node.name].started_at
+        recent = {
+            path: file.modified
+            for path, file in files.on_server(node).items()
+            if file.modified.timestamp() >= started_at
+            and not path.endswith(".part")
+            and not posixpath.basename(path).startswith("before-restore-")
+        }
+        if not recent:
+            continue
+        path = max(recent, key=recent.__getitem__)
+        ctx.facts["snapshot"] = {"node": node.name, "path": path}
+        if path.endswith(".zip"):
+            observed = "the new snapshot is compressed; check it with `backup verify`"
+            return (Finding(observed, level=Level.WARN),)
+        return check_snapshot_intact(files.file_details(node.name, path), node.name, path)
+    hint = Fix(f"on {ctx.attempt.server}: sudo rke2 etcd-snapshot save")
+    return (Finding("no snapshot was taken since the restore", hint=hint),)
+
+
+def check_rollback_holds(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding for each node on another version, and each Plan that would upgrade again."""
+    version = ctx.attempt.version
+    for name, state in ctx.observation.nodes.items():
+        if state.version != version:
+            yield Finding(f"has RKE2 {state.version}", where=name, expected=f"expected {version}")
+    if ctx.observation.objects is None:
+        yield Finding("the Plans could not be listed", level=Level.UNKNOWN)
+        return
+    for plan in ctx.observation.objects.unheld_plans:
+        hint = Fix(f"kubectl label nodes --all --overwrite plan.upgrade.cattle.io/{plan}=disabled")
+        yield Finding(f"the Plan {plan} could upgrade the nodes again", hint=hint)
+
+
+def check_no_server_left_off(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding for each server that is still off and may have its old database."""
+    for node in ctx.cluster.nodes:
+        if node.name not in ctx.attempt.off or node.name in ctx.attempt.destroyed:
+            continue
+        if node in ctx.cluster.workers:
+            yield Finding(f"{node.name} was left out; restart RKE2 there", level=Level.WARN)
+            continue
+        yield Finding(
+            f"{node.name} is still off, and may have its old database",
+            hint=f"boot it alone, with rke2-server disabled, and add `--back={node.name}` to `next`\n"
+            f'if its disk is gone, add `--destroyed="{node.name}: HOW" --authorize=NAME` to `after`',
+        )
+
+
+def complete_attempt(ctx: RestoreContext) -> None:
+    """Record that the restore is complete, and show what the operator still has to know."""
+    attempt = ctx.attempt
+    attempt.is_over = True
+    ctx.save()
+    ctx.conclude(f"The cluster is restored{f' on {attempt.version}' if attempt.version else ''}.")
+    notes = ["Copy the new snapshot off the servers."]
+    if ctx.cluster.workers and not attempt.version:
+        notes.append("Restart the controllers that ran on agents, whose caches may be stale.")
+    if ctx.observation.list_marked(attempt.id, "token-set"):
+        notes.append(f"Put the snapshot's token into your settings, and remove {scripts.TOKEN_DROP_IN}.")
+    if attempt.plans:
+        notes.append("A Plan stays held until you remove its label plan.upgrade.cattle.io/NAME.")
+    ctx.show("note", notes)
+    ctx.show("kept", conditions.list_preserved_data(attempt, ctx.observation))
+
+
+def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield the failures of health's checks of nodes and workloads, without a grace period."""
+    cluster = get_running_cluster(ctx).with_skipped_nodes
+    cluster = replace(cluster, limits=replace(cluster.limits, transition=0.0))
+    checks = registry.list_speculative_checks(cluster, _WORKLOAD_CHECKS)
+    now = prefetch(cast("BatchClient", ctx.client), checks, include_secrets=True)
+    for check_id in _WORKLOAD_CHECKS:
+        health = HealthContext.without_history(cluster, ctx.client, check_id)
+        findings = registry.run_health_check(replace(health, now=now, skipped=ctx.attempt.off))
+        yield from (finding for finding in findings if finding.level is not Level.WARN)

@@ -1,0 +1,123 @@
+"""One attempt to restore a snapshot, and the directory in which the workstation keeps it.
+
+How far the attempt has come is never stored here. Every step reads that from the nodes.
+"""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.private_directory import PrivateDirectory
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix
+
+_ATTEMPT_FILE: Final = "attempt.json"
+
+
+class Attempt(msgspec.Struct, kw_only=True):
+    """What `restore before` has verified, and what operators have decided since.
+
+    Attributes:
+        server: The server on which the snapshot is restored.
+        digest: The SHA-256 of the unpacked snapshot.
+        version: The RKE2 version to go back to. It is empty unless this is a rollback.
+        replaces: The ids of the unfinished restores that this one takes over from.
+        earlier_ids: The ids of all attempts that the nodes may have had before this one.
+        nodes: The names of the cluster's nodes when the attempt was checked.
+        uid: The UID of the namespace kube-system in the snapshot.
+        bootstrap_digests: The SHA-256 of the snapshot's CAs and keys, by path below `server`.
+        password_hash: The short hash of the token that opens the snapshot.
+        authorities: The hashes by which a token may name the snapshot's CA.
+        outdated_hashes: The short hashes of the servers' tokens that do not open the snapshot.
+        plans: The names of the Plans that would upgrade the nodes again after a rollback.
+        removed_nodes: The snapshot's Nodes that were deleted after it was taken.
+        off: For each node that is declared off, who has said so and why.
+        destroyed: The same for those of them that are attested as destroyed.
+        accepted: The same for each risk that was accepted.
+        is_checked: Whether the latest `before` has passed.
+        has_reset: Whether the log has recorded that the reset began.
+        has_ended_roll: Whether no roll from before the reset is open any more.
+        is_over: Whether `after` has confirmed the restore, or it was abandoned.
+    """
+
+    id: str = ""
+    server: str = ""
+    digest: str = ""
+    version: str = ""
+    replaces: tuple[str, ...] = ()
+    earlier_ids: tuple[str, ...] = ()
+    nodes: tuple[str, ...] = ()
+    snapshot_file: str = ""
+    is_archive: bool = False
+    token_file: str = ""
+    installer_file: str = ""
+    save_directory: str = ""
+    uid: str = ""
+    bootstrap_digests: dict[str, str] = {}
+    password_hash: str = ""
+    authorities: tuple[str, ...] = ()
+    outdated_hashes: tuple[str, ...] = ()
+    plans: tuple[str, ...] = ()
+    removed_nodes: tuple[str, ...] = ()
+    authorized_by: str = ""
+    authorized_until: datetime | None = None
+    off: dict[str, str] = {}
+    destroyed: dict[str, str] = {}
+    accepted: dict[str, str] = {}
+    is_checked: bool = False
+    has_reset: bool = False
+    has_ended_roll: bool = False
+    is_over: bool = False
+
+    @property
+    def kind(self) -> str:
+        """Return `rollback` or `restore`, which selects among the gates."""
+        return "rollback" if self.version else "restore"
+
+    def get_saved_path(self, node: str) -> Path:
+        """Return the file on the workstation that takes a server's state from before the reset."""
+        return Path(self.save_directory, f"before-restore-{self.id}-{node}.tar")
+
+
+def create_attempt_id(now: datetime) -> str:
+    """Return a new id, which shows the date and is short enough to read in a command."""
+    return f"{now:%y%m%d}-{secrets.token_hex(2)}"
+
+
+@dataclass(frozen=True, slots=True)
+class Workspace:
+    """The directory beside the apply log that has the attempt and the files that commands need."""
+
+    path: Path
+
+    def write(self, name: str, content: str) -> Path:
+        """Create or replace a private file, and return its path."""
+        directory = PrivateDirectory(self.path)
+        try:
+            directory.prepare(scan=False)
+            directory.replace(name, content.encode())
+        except (OSError, LedgerError) as error:
+            observed = f"{self.path / name} cannot be written: {error}"
+            raise InconclusiveError(Finding(observed)) from None
+        return self.path / name
+
+    def save(self, attempt: Attempt) -> None:
+        """Store the attempt in place of the previous one."""
+        self.write(_ATTEMPT_FILE, msgspec.json.format(msgspec.json.encode(attempt).decode()))
+
+    def load(self) -> Attempt | None:
+        """Return the latest attempt, or None if `before` has never passed here."""
+        path = self.path / _ATTEMPT_FILE
+        try:
+            content = PrivateDirectory(self.path).read(_ATTEMPT_FILE) if path.exists() else None
+            return None if content is None else msgspec.json.decode(content, type=Attempt)
+        except (OSError, LedgerError, msgspec.DecodeError) as error:
+            hint = Fix("delete it and run `restore before` again, which adopts the nodes' attempt")
+            raise InconclusiveError(Finding(f"{path} cannot be read: {error}", hint=hint)) from None

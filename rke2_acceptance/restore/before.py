@@ -1,0 +1,295 @@
+"""The checks of `restore before` that are about the nodes and the attempt."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.control_plane.outage import Mounts
+from rke2_acceptance.components.etcd.snapshot_files import check_enough_space, parse_available_bytes
+from rke2_acceptance.components.nodes.api import Api, check_api_ready
+from rke2_acceptance.components.nodes.private_files import build_root_request
+from rke2_acceptance.components.nodes.rancher import RANCHER_FILE
+from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, get_value
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.text import format_first_names
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.kube.nodes import RegisteredNode, parse_nodes
+from rke2_acceptance.queries.results import parse_stdout, require_success
+from rke2_acceptance.restore import conditions
+from rke2_acceptance.restore.attempt import Attempt, create_attempt_id
+from rke2_acceptance.restore.commands import quote_local_path
+from rke2_acceptance.restore.observation import RestoreObserver, list_upgrading_plans
+from rke2_acceptance.rolls.checks.plans import Plan, parse_plans
+from rke2_acceptance.rolls.version import Rke2Version, parse_kubernetes_version
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.requests import CommandResult
+    from rke2_acceptance.restore.context import RestoreContext
+    from rke2_acceptance.restore.state import AttemptRecord
+
+INSTALLER_FILE: Final = "install.sh"
+_DEFAULT_QUOTA_BYTES: Final = 2 << 30
+_MAX_NAMES: Final = 10
+
+
+def begin_attempt(ctx: RestoreContext) -> None:
+    """Draft an attempt. A stored one permits no further change until this `before` has passed."""
+    if stored := ctx.run.workspace.load():
+        stored.is_checked = False
+        ctx.run.workspace.save(stored)
+    names = tuple(node.name for node in ctx.cluster.nodes)
+    ctx.run.attempt = Attempt(server=ctx.request.server, nodes=names)
+    ctx.apply_statements()
+
+
+def check_not_provisioned_by_rancher(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding if the inventory or a server's files show that Rancher has provisioned it."""
+    paths = (
+        file.path
+        for state in ctx.observation.servers
+        for file in ctx.query(Startup).sources(state.node)[1]
+    )
+    if ctx.cluster.has(Part.RANCHER_PROVISIONED) or any(path.endswith(RANCHER_FILE) for path in paths):
+        hint = Fix("restore the snapshot in Rancher, under Cluster Management")
+        yield Finding("Rancher has provisioned this cluster, and would undo the steps", hint=hint)
+
+
+def check_inventory_has_all_members(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding for nodes that the restore would not stop, because it does not know them."""
+    servers = ctx.observation.servers
+    strangers = {
+        member.name or "unnamed" for state in servers for member in state.members if not member.node
+    }
+    registered = set(ctx.contents.nodes)
+    if server := ctx.observation.find_api_server(ctx.attempt.uid):
+        nodes = ctx.query(RestoreObserver).read_api(server.node, RegisteredNode.path, parse_nodes)
+        registered = set(nodes.names) if nodes else registered
+    if unknown := sorted(strangers | (registered - set(ctx.attempt.nodes))):
+        yield Finding(
+            f"the inventory lacks {format_first_names(unknown, _MAX_NAMES)}",
+            details=["a server that is not stopped keeps serving the old cluster"],
+            hint="add every node that still exists to the inventory",
+        )
+
+
+def check_version_can_restore(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding if RKE2 is too old for the snapshot, or if a rollback is not prepared."""
+    if ctx.request.is_rollback:
+        yield from _prepare_rollback(ctx)
+    for name, version, distance in _compare_minor_versions(ctx):
+        if distance is not None and distance < 0:
+            hint = Fix("use the snapshot's version of RKE2, or an older snapshot")
+            observed = f"RKE2 {version} is older than the snapshot's {_get_snapshot_version(ctx)}"
+            yield Finding(observed, where=name, hint=hint)
+
+
+def check_version_close_to_snapshot(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding if the restore would skip a minor version, or a version is not known."""
+    for name, version, distance in _compare_minor_versions(ctx):
+        saved = _get_snapshot_version(ctx) or "unknown version"
+        if distance is None:
+            observed = f"RKE2 {version} cannot be compared with the snapshot's {saved}"
+            yield Finding(observed, where=name, level=Level.UNKNOWN)
+        elif distance > 1:
+            hint = "add --rollback to install the snapshot's version"
+            yield Finding(f"RKE2 {version} skips a minor after {saved}", where=name, hint=hint)
+
+
+def _compare_minor_versions(ctx: RestoreContext) -> Iterator[tuple[str, str, int | None]]:
+    """Yield each server, the version that it will run, and by how many minors that is newer."""
+    saved = parse_kubernetes_version(_get_snapshot_version(ctx))
+    for state in ctx.observation.servers:
+        version = ctx.attempt.version or state.version
+        numbers = parse_kubernetes_version(version)
+        yield state.name, version, numbers[1] - saved[1] if numbers and saved else None
+
+
+def _get_snapshot_version(ctx: RestoreContext) -> str:
+    """Return the newest version among the snapshot's nodes, because servers are upgraded first."""
+    versions = sorted(ctx.contents.nodes.values(), reverse=True)
+    return max(versions, key=lambda text: parse_kubernetes_version(text) or (), default="")
+
+
+def _prepare_rollback(ctx: RestoreContext) -> Iterator[Finding]:
+    """Choose the version, the installer and the Plans to hold, or yield what is missing."""
+    attempt = ctx.attempt
+    try:
+        attempt.version = str(Rke2Version.parse(ctx.request.version or _get_snapshot_version(ctx)))
+    except ValueError:
+        hint = Fix("name it with --to=VERSION")
+        yield Finding("the snapshot does not show which release of RKE2 wrote it", hint=hint)
+        return
+    installer = ctx.request.installer or ctx.run.workspace.path / INSTALLER_FILE
+    attempt.installer_file = str(installer.absolute())
+    if not installer.is_file():
+        download = f"curl -sfL --create-dirs https://get.rke2.io -o {quote_local_path(installer)}"
+        hint = Fix(f"`{download}`\nor name your own script with --installer=FILE")
+        yield Finding("RKE2's install script must be here before anything stops", hint=hint)
+    plans = [Plan(metadata=plan.metadata, spec=plan.spec) for plan in ctx.contents.plans]
+    if server := ctx.observation.find_api_server(attempt.uid):
+        with suppress(InconclusiveError):
+            plans += ctx.query(RestoreObserver).read_api(server.node, Plan.path, parse_plans) or ()
+    attempt.plans = tuple(sorted(set(list_upgrading_plans(plans, attempt.version))))
+    advice = f"Set {attempt.version} in Git, playbooks and Rancher, or they will upgrade again."
+    ctx.show("note", [advice])
+
+
+def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
+    """Yield a finding if the snapshot exceeds the server's etcd quota or its free disk space."""
+    assert ctx.run.verification.digest is not None
+    size = ctx.run.verification.digest.size
+    arguments = " ".join(ctx.query(Startup).settings(node).values.get("etcd-arg", ()))
+    quotas = re.findall(r"quota-backend-bytes=([1-9][0-9]*)", arguments)
+    quota = int(quotas[-1]) if quotas else _DEFAULT_QUOTA_BYTES
+    if size >= quota:
+        yield Finding(
+            f"the snapshot has {size:,} bytes, and etcd's quota is {quota:,}",
+            where=node.name,
+            hint=Fix(f"add `quota-backend-bytes={2 * size}` to `etcd-arg` on every server"),
+        )
+    needed = int(size * ctx.limits.free_space_factor)
+    server_directory = f"{ctx.observation.nodes[node.name].paths.data_dir}/server"
+    for directory in (server_directory, f"{server_directory}/db"):
+        # On a server that was wiped, only a parent of the directory exists.
+        parts = directory.split("/")
+        parents = ["/".join(parts[:length]) or "/" for length in range(len(parts), 0, -1)]
+        script = " || ".join(f"df -B1 --output=avail {path} 2>/dev/null" for path in parents)
+        free = parse_stdout(_run_as_root(ctx, node, script), parse_available_bytes)
+        yield from check_enough_space(free, needed, node.name, directory)
+
+
+def check_steps_can_run(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding for whatever would make a printed step fail on the node."""
+    state = ctx.observation.nodes[node.name]
+    programs = ["flock", *(f"{state.paths.prefix}/bin/{name}" for name in ("rke2", "rke2-killall.sh"))]
+    if state.is_server:
+        programs += ["bash", "curl", "systemd-run", "tar", "timeout"]
+    script = f"for name in {' '.join(programs)}; do command -v $name >/dev/null || echo $name; done"
+    reported = _run_as_root(ctx, node, script).text.split()
+    if missing := [program for program in programs if program in reported]:
+        yield Finding(f"lacks {', '.join(missing)}", where=node.name, hint=Fix("install that"))
+    settings = ctx.query(Startup).settings(node)
+    for key in ("cluster-reset", "cluster-reset-restore-path"):
+        if BOOLEANS.get(get_value(settings.values, key) or "false") is not False:
+            hint = Fix(f"remove it from {settings.locate(key)}")
+            yield Finding(f"`{key}` is set, and would apply to every start", where=node.name, hint=hint)
+    unit = settings.unit
+    if node.name == ctx.attempt.server and (unit.flags or unit.program != unit.binary):
+        yield Finding(
+            "its unit starts more than `rke2 server`, and the reset would run without the rest",
+            where=node.name,
+            hint=Fix(f"move the flags of ExecStart to {unit.config_path}, and reload systemd"),
+        )
+    database = f"{state.paths.data_dir}/server/db/etcd"
+    mounts = ctx.query(Mounts).for_node(node).mounts if node.runs_etcd else ()
+    if any(f"{mount.target}/".startswith(f"{database}/") for mount in mounts):
+        hint = Fix("mount that disk at server/db instead")
+        yield Finding(f"{database} has a mount point and cannot be moved", where=node.name, hint=hint)
+
+
+def _run_as_root(ctx: RestoreContext, node: Node, script: str) -> CommandResult:
+    """Run a script that only reads, and return its result if it succeeds."""
+    request = build_root_request(ctx.cluster, node, script)
+    return require_success(ctx.client.send([request])[request])
+
+
+def check_quorum_and_api(ctx: RestoreContext) -> Iterator[str]:
+    """Record the members and `/readyz`, and yield the findings of the runbook's P1."""
+    ctx.facts["servers"] = list(map(conditions.describe_server, ctx.observation.servers))
+    if ctx.observation.find_api_server(ctx.attempt.uid):
+        advice = "etcd has quorum. If a node is broken, repair or replace it: that loses no data."
+        ctx.show("note", [advice])
+    findings = list(conditions.check_quorum(ctx.cluster, ctx.observation))
+    yield from findings or check_api_ready(ctx.query(Api).readyz_through_vip(), ctx.cluster)
+
+
+def check_attempt_is_only_one(ctx: RestoreContext) -> Iterator[Finding]:
+    """Give the attempt its id: that of an equal one on the nodes, or else a new one.
+
+    Yield a finding for any other unfinished restore, unless the lead has decided to replace it.
+    """
+    attempt = ctx.attempt
+    states = ctx.observation.nodes.values()
+    stored = ctx.run.workspace.load() or Attempt()
+    cancelled = {state.record.id for state in states if "cancelled" in state.markers}
+    awaiting_after = set() if stored.is_over else {stored.id} - cancelled - {""}
+    records = {
+        state.record.id: state.record
+        for state in states
+        if state.has_open_attempt or state.record.id in awaiting_after
+    }
+    drills = {marker.partition("-")[2] for state in states for marker in state.drill_markers}
+    unfinished = {*records, *drills}
+    seen = {state.record.id for state in states}
+    superseded = {earlier for record in records.values() for earlier in record.replaces}
+    remaining = unfinished - superseded - ctx.request.replaced.keys()
+    equal = sorted(
+        record.id
+        for record in records.values()
+        if record.id in remaining - cancelled and _is_same_restore(record, attempt)
+    )
+    if equal:
+        attempt.id = equal[0]
+        attempt.replaces = records[attempt.id].replaces
+        remaining = unfinished - superseded - {attempt.id}
+        ctx.show("note", [f"The nodes have begun this restore already, as {attempt.id}."])
+    else:
+        attempt.replaces = tuple(sorted(unfinished))
+        is_unused = stored.id in awaiting_after - seen and not stored.has_reset
+        is_same = _is_same_restore(stored, attempt) and stored.replaces == attempt.replaces
+        attempt.id = stored.id if is_unused and is_same else create_attempt_id(ctx.now)
+    attempt.earlier_ids = tuple(sorted({*seen, *attempt.replaces} - {"", attempt.id}))
+    if attempt.id == stored.id:
+        _keep_earlier_findings(attempt, stored)
+    for other in sorted(remaining):
+        yield _describe_unfinished(other, records.get(other))
+
+
+def _is_same_restore(other: Attempt | AttemptRecord, attempt: Attempt) -> bool:
+    """Return whether both restore the same snapshot, on the same server and version."""
+    return (other.server, other.digest, other.version) == (
+        attempt.server,
+        attempt.digest,
+        attempt.version,
+    )
+
+
+def _keep_earlier_findings(attempt: Attempt, stored: Attempt) -> None:
+    """Keep what an earlier `before` of this attempt could see only while the API was up."""
+    attempt.plans = tuple(sorted({*attempt.plans, *stored.plans}))
+    attempt.removed_nodes = attempt.removed_nodes or stored.removed_nodes
+    attempt.outdated_hashes = tuple(sorted({*attempt.outdated_hashes, *stored.outdated_hashes}))
+    attempt.has_reset = stored.has_reset
+    attempt.has_ended_roll = stored.has_ended_roll
+
+
+def _describe_unfinished(attempt_id: str, record: AttemptRecord | None) -> Finding:
+    """Return the finding about another restore, which is a drill if there is no record."""
+    decision = f'only the lead may decide on a second reset: add `--replace="{attempt_id}: REASON"`'
+    if record is None:
+        return Finding(f"the restore drill {attempt_id} has not finished", hint=decision)
+    return Finding(
+        f"the restore {attempt_id} has not finished",
+        details=[f"it restores the SHA-256 {record.digest} on {record.server} {record.version}"],
+        hint="to continue it, name its snapshot and its server\n"
+        f"until its reset, `rke2-acceptance restore abandon` takes it back\n{decision}",
+    )
+
+
+def open_attempt(ctx: RestoreContext) -> None:
+    """Log the authorization, and store the attempt so that `next` may begin."""
+    attempt = ctx.attempt
+    ctx.authorize()
+    attempt.is_checked = True
+    ctx.save()
+    ctx.facts["attempt"] = {"id": attempt.id, "server": attempt.server, "sha256": attempt.digest}
+    kind = f"The rollback to {attempt.version}" if attempt.version else "The restore"
+    ctx.conclude(f"{kind} on {attempt.server} may begin. Its id is {attempt.id}.")
+    ctx.show("next", [ctx.run.format_command("next")])

@@ -1,0 +1,104 @@
+"""Checks and descriptions of an observation that several steps of a restore share."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.restore.attempt import Attempt
+    from rke2_acceptance.restore.state import NodeState, Observation
+
+
+def format_acceptance_hint(name: str) -> str:
+    """Return the advice on how a named person accepts a risk."""
+    return f'to go on all the same, add `--accept="{name}: REASON" --authorize=NAME`'
+
+
+def check_nodes_accounted_for(observation: Observation) -> Iterator[Finding]:
+    """Yield a finding unless every node has been observed, or is declared off and is silent."""
+    for name, source in observation.answering.items():
+        yield Finding(
+            f"{name} is declared off, but answers {source}",
+            details=["with its old database, it can form a second cluster"],
+            hint=Fix(f"power it off, or let it take part in the restore by adding `--back={name}`"),
+        )
+    for name, reason in observation.unreachable.items():
+        cause = split_into_findings(reason)[0]
+        declaration = f'`--off="{name}: REASON" --authorize=NAME`'
+        advice = f"if {name} is lost, make sure that it cannot start by itself, and add {declaration}"
+        yield Finding(
+            f"the state of {name} is not known",
+            details=[cause.headline, *cause.details],
+            hint="\n".join(filter(None, [cause.hint, advice])),
+            level=Level.UNKNOWN,
+        )
+
+
+def check_no_other_attempt(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
+    """Yield a finding for each node on which another restore has begun since `before`."""
+    for state in observation.nodes.values():
+        if state.record.id not in {"", attempt.id, *attempt.earlier_ids}:
+            yield Finding(
+                f"has the restore {state.record.id}",
+                where=state.name,
+                expected=f"expected {attempt.id}",
+                hint="talk to whoever began it, and then run `restore before` again",
+            )
+
+
+def check_quorum(cluster: Cluster, observation: Observation) -> Iterator[Finding]:
+    """Yield a finding unless every server is a started voter with a ready API (the runbook's P1)."""
+    expected = {node.name for node in cluster.etcd_nodes}
+    for node in cluster.control_planes:
+        state = observation.nodes.get(node.name)
+        if state is None:
+            yield Finding("the server is off", where=node.name)
+        elif node.runs_etcd and not state.members:
+            yield Finding("etcd does not answer", where=node.name)
+        elif node.runs_etcd and state.voters != expected:
+            observed = f"etcd has the members {format_members(state)}"
+            yield Finding(observed, where=node.name, expected="expected a voter on every server")
+        elif node.runs_api_server and not state.is_api_ready:
+            yield Finding(f"the API is not ready: {state.readyz or 'no answer'}", where=node.name)
+
+
+def format_members(server: NodeState) -> str:
+    """Return the members that the server's etcd lists."""
+    names = (
+        (member.node or member.name or "unnamed") + (" (learner)" if member.is_learner else "")
+        for member in server.members
+    )
+    return ", ".join(sorted(names))
+
+
+def describe_server(server: NodeState) -> str:
+    """Return the unit, the reset flag, the database, the members and `/readyz` in one line."""
+    is_guarded = server.has_guard and "blocked" in server.markers
+    database = "incomplete database" if "db/etcd" in server.files else "no database"
+    parts = [
+        f"RKE2 {server.version} {server.unit_state}",
+        "guarded" if is_guarded else "",
+        f"{server.running_reset} is running" if server.running_reset else "",
+        *(f"drill marker {marker}" for marker in server.drill_markers),
+        "reset-flag present" if "db/reset-flag" in server.files else "no reset-flag",
+        "database present" if server.has_database else database,
+        "tombstone present" if "db/etcd/tombstone" in server.files else "",
+        f"members {format_members(server)}" if server.members else "etcd does not answer",
+        f"/readyz {'ok' if server.is_api_ready else server.readyz or 'does not answer'}",
+    ]
+    return f"{server.name}: {'; '.join(filter(None, parts))}"
+
+
+def list_preserved_data(attempt: Attempt, observation: Observation) -> list[str]:
+    """Return every database that was moved aside, and every archive on the workstation."""
+    servers = observation.servers
+    archives = (attempt.get_saved_path(state.name) for state in servers if attempt.save_directory)
+    return [
+        *(f"{state.name}: {path}" for state in servers for path in state.preserved),
+        *(f"this workstation: {path}" for path in archives if path.exists()),
+    ]

@@ -1,0 +1,184 @@
+"""The command line of one step of a restore, and the context that its gates share."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.restore import ACCEPTED, HEADLINE, ROWS
+from rke2_acceptance.components.backup.verify import Verification, ignore_progress
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.drills.authorization import Authorization
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import Context
+from rke2_acceptance.queries.findings import Finding, Level, split_into_findings
+from rke2_acceptance.queries.prefetch import RefreshingClient
+from rke2_acceptance.restore.attempt import Attempt
+from rke2_acceptance.restore.conditions import format_acceptance_hint
+from rke2_acceptance.restore.observation import RestoreObserver
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+    from pathlib import Path
+
+    from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.components.backup.contents import Contents
+    from rke2_acceptance.components.backup.image import Progress
+    from rke2_acceptance.queries.context import Check
+    from rke2_acceptance.restore.attempt import Workspace
+    from rke2_acceptance.restore.commands import CommandFormatter
+    from rke2_acceptance.restore.state import Observation
+    from rke2_acceptance.transport.remote_client import RemoteClient
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreRequest:
+    """The options of one step. Each mapping has the operator's reason for each name."""
+
+    step: str
+    snapshot: str = ""
+    token_file: Path | None = None
+    server: str = ""
+    is_rollback: bool = False
+    version: str = ""
+    installer: Path | None = None
+    save_directory: Path | None = None
+    authorized_by: str = ""
+    window: float = 0.0
+    may_wait: bool = True
+    accepted: Mapping[str, str] = field(default_factory=dict)
+    off: Mapping[str, str] = field(default_factory=dict)
+    back: tuple[str, ...] = ()
+    destroyed: Mapping[str, str] = field(default_factory=dict)
+    replaced: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass
+class RestoreRun:
+    """What the gates of one step share.
+
+    Attributes:
+        write_log: Appends a line of a kind, with fields, to the apply log.
+        format_command: Returns the command line of a step, for the same cluster.
+        download_directory: Where a snapshot that is only on a host is to be copied.
+        attempt: The stored attempt, or during `before` the one that its gates are filling in.
+        roll_digest: In a rollback, the SHA-256 that the roll has recorded for its snapshot.
+    """
+
+    request: RestoreRequest
+    workspace: Workspace
+    client: RemoteClient
+    formatter: CommandFormatter
+    operator: str
+    run_id: str
+    read_log: Callable[[], LogState]
+    write_log: Callable[..., object]
+    format_command: Callable[[str], str]
+    download_directory: Path
+    progress: Progress = ignore_progress
+    attempt: Attempt = field(default_factory=Attempt)
+    observation: Observation | None = None
+    verification: Verification = field(default_factory=Verification)
+    roll_digest: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreContext(Context):
+    """The context of a gate of a restore, which the fixture `restore` provides."""
+
+    run: RestoreRun
+
+    @property
+    def request(self) -> RestoreRequest:
+        """Return the options of the step."""
+        return self.run.request
+
+    @property
+    def attempt(self) -> Attempt:
+        """Return the attempt."""
+        return self.run.attempt
+
+    @property
+    def observation(self) -> Observation:
+        """Return the latest observation of the nodes, and make one if there is none yet."""
+        return self.run.observation or self.observe()
+
+    @property
+    def contents(self) -> Contents:
+        """Return what the snapshot holds, once an earlier gate has verified it."""
+        assert self.run.verification.contents is not None
+        return self.run.verification.contents
+
+    def observe(self) -> Observation:
+        """Observe the nodes again."""
+        client = PathLookupClient(self.cluster, RefreshingClient(self.run.client))
+        self.run.observation = RestoreObserver(self.cluster, client).observe(self.attempt)
+        return self.run.observation
+
+    def require_unless_accepted(self, *checks: Check | Iterable[str]) -> None:
+        """Raise like `require`, but let the restore go on if an operator accepts this gate.
+
+        The verdict stays FAIL or UNKNOWN either way. Whatever cannot be accepted must be required
+        before this call.
+        """
+        try:
+            findings = list(map(Finding, self.evaluate(*checks)))
+        except InconclusiveError as error:
+            findings = list(map(partial(Finding, level=Level.UNKNOWN), split_into_findings(error)))
+        name = self.check.rpartition(".")[2]
+        if findings and name in self.attempt.accepted:
+            self.facts[ACCEPTED] = self.attempt.accepted[name]
+        elif findings:
+            steps = filter(None, [findings[0].hint, format_acceptance_hint(name)])
+            findings[0] = findings[0].copy_with(hint="\n".join(steps))
+        self.require(findings)
+
+    def show(self, label: str, lines: Iterable[str]) -> None:
+        """Add a row to the result of the step, on the console and in the report."""
+        self.facts.setdefault(ROWS, []).extend([label, line] for line in lines)
+
+    def conclude(self, headline: str) -> None:
+        """Set the sentence that the result of the step starts with, if it lets the operator go on."""
+        self.facts[HEADLINE] = headline
+
+    def apply_statements(self) -> None:
+        """Log what the named person has accepted and declared, and add it to the attempt."""
+        request = self.request
+        attempt = self.attempt
+        targets = {
+            "accept": (request.accepted, attempt.accepted),
+            "declare off": (request.off, attempt.off),
+            "attest as destroyed": (request.destroyed, attempt.destroyed),
+            "replace the restore": (request.replaced, {}),
+        }
+        for verb, (reasons, statements) in targets.items():
+            for name, reason in reasons.items():
+                statements[name] = f"{request.authorized_by}: {reason}"
+                self.log_step(f"{verb} {name}", name=request.authorized_by, why=reason)
+        attempt.off = attempt.destroyed | attempt.off
+        for name in request.back:
+            attempt.off.pop(name, None)
+            attempt.destroyed.pop(name, None)
+            self.log_step(f"let {name} take part again")
+
+    def authorize(self) -> None:
+        """Log the authorization of the API's downtime (the runbook's P4), and start its window."""
+        request = self.request
+        scope = frozenset({f"restore {self.attempt.id}"})
+        window = request.window or self.limits.authorization_window
+        authorization = Authorization(
+            request.authorized_by, scope, self.now, window, self.attempt.uid, self.run.operator
+        )
+        self.run.write_log(LineKind.AUTHORIZATION, **authorization.to_log_fields())
+        self.attempt.authorized_by = authorization.name
+        self.attempt.authorized_until = authorization.expires_at
+
+    def log_step(self, description: str, **fields: object) -> None:
+        """Append a `step` line to the apply log."""
+        self.run.write_log(LineKind.STEP, step=description, state="done", gate=None, **fields)
+
+    def save(self) -> None:
+        """Store the attempt for the next step."""
+        self.run.workspace.save(self.attempt)

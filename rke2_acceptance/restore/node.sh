@@ -1,0 +1,400 @@
+# The steps of one restore on one node. Run it as root: sh NODE.sh STEP [ARGUMENT...]
+#
+# The suite puts the settings of the attempt and of the node above this text. A printed command may
+# be run late, twice or not at all, so every step checks its own preconditions under one lock, and
+# leaves a marker file when it is done. No step deletes data of the cluster.
+#
+# Exit status: 0 done, 75 refused, 77 another step is still running, anything else failed.
+export LC_ALL=C
+umask 077
+HERE=$STATE_DIR/$ID
+SCRIPT=$HERE/$NODE.sh
+KEPT=$DATA_DIR/server/restore-$ID
+DATABASE=$DATA_DIR/server/db/etcd
+OLD_DATABASE=$DATA_DIR/server/db/etcd-before-$ID
+GUARD=$UNIT_DIR/$UNIT.d/91-rke2-restore.conf
+SERVER_DROP_IN=$CONFIG_FILE.d/zzz-restore-server.yaml
+TOKEN_DROP_IN=$CONFIG_FILE.d/zzz-restore-token.yaml
+
+refuse() {
+    echo "$NODE: refused, because $1. Run: rke2-acceptance restore next" >&2
+    exit 75
+}
+has() { [ -e "$HERE/$1" ]; }
+# The file gets all of the standard input or stays as it was, even if the power fails.
+write_file() { cat >"$1.new" && sync "$1.new" && mv -T "$1.new" "$1" && sync "$1"; }
+mark() { echo "$2" | write_file "$HERE/$1" && sync "$HERE" || exit; }
+digest_of() { sha256sum "$1" | cut -d " " -f 1; }
+current_attempt() { cat "$STATE_DIR/current" 2>/dev/null; }
+installed_version() { "$PREFIX/bin/rke2" --version | head -n 1 | cut -d " " -f 3; }
+unit_property() { systemctl show --value -p "$1" "$UNIT"; }
+# RKE2 decides by this directory whether a server is a member already.
+has_database() { [ -d "$DATABASE/member/wal" ]; }
+has_no_listener() {
+    LISTENERS=$(ss -Hltn "sport = :2379 or sport = :2380 or sport = :6443 or sport = :9345") &&
+        [ -z "$LISTENERS" ]
+}
+is_down() {
+    unit_property ActiveState | grep -qxE "inactive|failed" &&
+        { [ "$ROLE" = agent ] || has_no_listener; }
+}
+run_kubectl() { "$DATA_DIR/bin/kubectl" --kubeconfig "$KUBECONFIG_FILE" "$@"; }
+# After five starts in ten seconds, systemd refuses the next one.
+start_unit() {
+    systemctl reset-failed "$UNIT" 2>/dev/null
+    systemctl --no-block start "$UNIT"
+}
+keep_file() {
+    mkdir -p "$KEPT" && mv -T --backup=numbered "$DATA_DIR/server/$1" "$KEPT/$(echo "$1" | tr / _)"
+}
+remove_guard() { rm -f "$SERVER_DROP_IN" "$GUARD" && systemctl daemon-reload; }
+
+require_first_time() { ! has "$1" || refuse "this step has been done already"; }
+require_current() {
+    [ "$(current_attempt)" = "$ID" ] || refuse "restore $ID is not the current one on this node"
+}
+require_open() {
+    require_current
+    ! has closed || refuse "restore $ID is over on this node"
+}
+require_guarded() {
+    require_open
+    ! has cancelled || refuse "restore $ID was abandoned"
+    has blocked || refuse "this node has been started again"
+    unit_property DropInPaths | grep -qF "$GUARD" || refuse "the start guard is missing"
+}
+require_before_reset() {
+    require_guarded
+    ! has reset || refuse "the reset has begun"
+}
+require_stopped() { has stopped && is_down || refuse "RKE2 is not stopped"; }
+require_started() {
+    require_current
+    has started || refuse "this node has not been started"
+}
+require_no_running_reset() {
+    RESETS=$(systemctl list-units --plain --no-legend "rke2-reset-*") || exit
+    ! echo "$RESETS" | grep -vE " (failed|exited) " | grep -q . || refuse "a reset is running"
+}
+require_version() {
+    [ -z "$VERSION" ] || [ "$(installed_version)" = "$1" ] || refuse "RKE2 $1 is not installed"
+}
+require_startable() {
+    require_version "$VERSION"
+    has_database || [ "$ROLE" = agent ] || grep -qs https "$SERVER_DROP_IN" ||
+        refuse "this server has no database and would found an empty cluster"
+}
+
+move_database() {
+    if [ -e "$DATABASE" ]; then
+        [ ! -e "$OLD_DATABASE" ] || refuse "both $DATABASE and $OLD_DATABASE exist"
+        mv -T "$DATABASE" "$OLD_DATABASE" && sync "$DATA_DIR/server/db" || exit
+    fi
+}
+run_installer() {
+    cat >"$HERE/install.sh" || exit
+    if [ "$PREFIX" = /usr ]; then METHOD=rpm; else METHOD=tar; fi
+    if [ "$ROLE" = agent ]; then TYPE=agent; else TYPE=server; fi
+    (
+        umask 022
+        env "INSTALL_RKE2_VERSION=$1" "INSTALL_RKE2_TYPE=$TYPE" "INSTALL_RKE2_METHOD=$METHOD" \
+            "INSTALL_RKE2_TAR_PREFIX=$PREFIX" sh "$HERE/install.sh"
+    ) && systemctl daemon-reload || exit
+    require_version "$1"
+}
+# The arguments are a directory and the names in it.
+save_archive() {
+    mkdir -p "$KEPT" && tar -h -c -f "$KEPT/present.tar" -C "$@" &&
+        mark saved "$(digest_of "$KEPT/present.tar")"
+}
+# RKE2 may exit 0 without having saved anything, so this looks for the file.
+take_snapshot() {
+    "$PREFIX/bin/rke2" etcd-snapshot save --data-dir "$DATA_DIR" --name "$1-$ID" >&2
+    SNAPSHOT=$(ls "$SNAPSHOT_DIR" | grep "^$1-$ID-" | grep -v "[.]part" | tail -n 1)
+    [ "$SNAPSHOT" ] && [ -s "$SNAPSHOT_DIR/$SNAPSHOT" ]
+}
+
+# The assertion keeps the unit from starting. Automatic restarts ignore it, but not ExecStartPre.
+step_guard() {
+    [ "$(current_attempt)" = "$PREVIOUS_ID" ] || require_current
+    ! has started && ! has cancelled || refuse "restore $ID is past this step"
+    require_no_running_reset
+    if ! has record; then
+        if unit_property ActiveState | grep -q ^activ; then mark was-running; fi
+        mark version-before "$(installed_version)"
+        mark record "$RECORD"
+    fi
+    mark blocked
+    echo "$ID" | write_file "$STATE_DIR/current" && mkdir -p -m 755 "$UNIT_DIR/$UNIT.d" || exit
+    echo "[Unit]
+AssertPathExistsGlob=!$HERE/blocked
+[Service]
+ExecStartPre=/bin/sh $SCRIPT may-start" | write_file "$GUARD" || exit
+    chmod 644 "$GUARD" && sync "$UNIT_DIR/$UNIT.d" "$STATE_DIR" && systemctl daemon-reload || exit
+    require_guarded
+}
+step_may_start() {
+    require_started
+    require_startable
+}
+
+# Both steps print an archive. If they are repeated, they print the same one again.
+step_save_snapshot() {
+    if ! has saved; then
+        require_before_reset
+        require_first_time snapshot-failed
+        if ! take_snapshot before-restore; then
+            mark snapshot-failed
+            refuse "RKE2 saved no snapshot, so the databases will be copied after the stop"
+        fi
+        save_archive "$SNAPSHOT_DIR" "$SNAPSHOT" || exit
+        mark saved-snapshot
+    fi
+    cat "$KEPT/present.tar"
+}
+step_save_database() {
+    if ! has saved; then
+        require_before_reset
+        require_stopped
+        save_archive "$DATA_DIR/server/db" etcd || exit
+    fi
+    cat "$KEPT/present.tar"
+}
+
+step_upload() {
+    require_before_reset
+    [ ! -e "$KEPT/snapshot" ] || require_first_time uploaded
+    mkdir -p "$KEPT" && cat >"$KEPT/snapshot.part" || exit
+    RECEIVED=$(digest_of "$KEPT/snapshot.part")
+    [ "$RECEIVED" = "$DIGEST" ] || refuse "the input is not the verified snapshot"
+    sync "$KEPT/snapshot.part" && mv -T "$KEPT/snapshot.part" "$KEPT/snapshot" || exit
+    mark uploaded "$RECEIVED"
+}
+
+step_set_server() {
+    require_before_reset
+    mkdir -p "$CONFIG_FILE.d" && echo "server: \"$SERVER_URL\"" | write_file "$SERVER_DROP_IN"
+}
+# Only the password is stored, because the CA that a full token names may not be the restored one.
+step_set_token() {
+    require_before_reset
+    require_first_time token-set
+    BYTE_ORDER_MARK=$(printf "\357\273\277")
+    PASSWORD=$(tr -d "\r\n" | sed -E -e "s/^$BYTE_ORDER_MARK//" -e "s/^[[:space:]]+//" \
+        -e "s/[[:space:]]+\$//" -e "s/^K10[0-9a-f]*::[^:]*://")
+    printf %s "$PASSWORD" | sha256sum | grep -q "^$PASSWORD_HASH" ||
+        refuse "the input is not the token that opens the snapshot, saved as UTF-8"
+    mkdir -p "$CONFIG_FILE.d" || exit
+    if [ -e "$TOKEN_DROP_IN" ] && ! grep -qF "$ID" "$TOKEN_DROP_IN"; then
+        write_file "$HERE/earlier-drop-in" <"$TOKEN_DROP_IN" || exit
+    fi
+    printf "%s\n" "$PASSWORD" | write_file "$CONFIG_FILE.token-$ID" || exit
+    echo "token-file: $CONFIG_FILE.token-$ID" | write_file "$TOKEN_DROP_IN" && mark token-set
+}
+
+# The argument `with-volumes` says that an operator has accepted the unmounting of volumes.
+step_stop() {
+    require_before_reset
+    if is_down; then require_first_time stopped; fi
+    if [ "$ROLE" = agent ] && [ -z "$VERSION" ]; then
+        systemctl stop "$UNIT" || exit
+    else
+        [ "$1" = with-volumes ] || ! grep -qE "$VOLUME_PATTERN" "$MOUNTS_FILE" ||
+            refuse "a volume is mounted"
+        # The timer of an unfinished restore drill would move a database back.
+        systemctl stop "rke2-undo-*-F6-3.*"
+        systemctl stop "$UNIT" || exit
+        env "RKE2_DATA_DIR=$DATA_DIR" "$PREFIX/bin/rke2-killall.sh" >"$HERE/killall.log" 2>&1
+    fi
+    for _ in 1 2 3 4 5; do is_down || sleep 1; done
+    is_down || refuse "something still listens on port 2379, 2380, 6443 or 9345"
+    mark stopped
+}
+
+step_install() {
+    require_before_reset
+    require_stopped
+    [ "$VERSION" ] || refuse "this is not a rollback"
+    [ "$(installed_version)" != "$VERSION" ] || refuse "RKE2 $VERSION is installed already"
+    run_installer "$VERSION"
+}
+
+# Only the directory of etcd moves, so the snapshots beside it stay where RKE2 lists them.
+step_set_aside() {
+    require_before_reset
+    require_first_time set-aside
+    require_stopped
+    move_database
+    mark set-aside
+}
+
+step_reset() {
+    [ "$ROLE" = first ] || refuse "the snapshot is restored on another server"
+    require_before_reset
+    require_stopped
+    require_no_running_reset
+    require_version "$VERSION"
+    for ADDRESS in $PEER_ADDRESSES; do
+        ! timeout 3 bash -c "</dev/tcp/$ADDRESS/2380" 2>/dev/null || refuse "etcd runs on $ADDRESS"
+    done
+    if [ "$(digest_of "$KEPT/snapshot")" != "$DIGEST" ]; then
+        rm -f "$HERE/uploaded"
+        refuse "$KEPT/snapshot is not the verified snapshot"
+    fi
+    # The variables of the unit may hold secrets, so they go into a file instead of an argument.
+    unit_property Environment | grep -oE "\"([^\"\\\\]|\\\\.)*\"|[^ ]+" |
+        sed -E "s/^\"([^=]*)=/\\1=\"/" | write_file "$HERE/reset.env" || exit
+    set -- -p "EnvironmentFile=$HERE/reset.env"
+    for FILE in $(unit_property EnvironmentFiles | cut -d " " -f 1); do
+        set -- "$@" -p "EnvironmentFile=-$FILE"
+    done
+    # The reset overwrites the token, without which the old database cannot be used.
+    if [ -e "$DATA_DIR/server/token" ]; then
+        write_file "$KEPT/token" <"$DATA_DIR/server/token" || exit
+    fi
+    # A damaged database or a tombstone can block the reset, which still needs a directory to move.
+    move_database
+    mark reset "$(date +%s)"
+    mkdir -p "$DATABASE" || exit
+    systemd-run --quiet --no-block "--unit=rke2-reset-$ID" -p KillMode=process -p Delegate=yes \
+        -p LimitNOFILE=1048576 -p TasksMax=infinity "$@" -- /bin/sh "$SCRIPT" run-reset
+}
+# This runs in the transient unit. The result is kept in files, which outlast a reboot.
+step_run_reset() {
+    require_guarded
+    has reset || refuse "only the step reset may start this"
+    mkdir "$HERE/reset-ran" || refuse "the reset has run already"
+    rm -f "$HERE/reset.env"
+    : >"$HERE/reset.log"
+    umask 022
+    "$PREFIX/bin/rke2" server --cluster-reset "--cluster-reset-restore-path=$KEPT/snapshot" \
+        --etcd-s3=false >>"$HERE/reset.log" 2>&1 &
+    trap "kill $!; wait; exit 143" TERM
+    wait $!
+    STATUS=$?
+    umask 077
+    sync "$HERE/reset.log"
+    mark reset-status "$STATUS"
+}
+
+# The arguments are paths below the server directory. RKE2 gets them again when it joins.
+step_set_aside_files() {
+    require_before_reset
+    has set-aside || refuse "the database has not been set aside"
+    for FILE in "$@"; do
+        [ ! -e "$DATA_DIR/server/$FILE" ] || keep_file "$FILE" || exit
+    done
+}
+
+# The argument `after-failure` says that the lead has chosen a normal start after a failed reset.
+step_start() {
+    require_guarded
+    require_no_running_reset
+    require_startable
+    if [ "$ROLE" != first ]; then
+        require_stopped
+    elif [ "$1" = after-failure ]; then
+        grep -qsF "\"restored snapshot\"" "$HERE/reset.log" || refuse "nothing was restored"
+    else
+        grep -qsx 0 "$HERE/reset-status" &&
+            grep -qF "restart without --cluster-reset flag now" "$HERE/reset.log" ||
+            refuse "the reset has not succeeded"
+    fi
+    if [ "$ROLE" = peer ]; then
+        has set-aside && [ ! -e "$DATABASE" ] || refuse "the old database is still in place"
+    fi
+    # RKE2 writes the charts of its own version again. A HelmChartConfig has no chart, and stays.
+    for FILE in $(ls "$DATA_DIR/server/manifests" 2>/dev/null | grep -x "rke2-.*[.]yaml"); do
+        if [ "$VERSION" ] && grep -qs "^ *chartContent:" "$DATA_DIR/server/manifests/$FILE"; then
+            keep_file "manifests/$FILE" || exit
+        fi
+    done
+    # The seal of a frozen restore drill would block the start, or put its database back later.
+    for FILE in $(ls "$DATA_DIR/server" 2>/dev/null | grep "^db[.]sealed-"); do
+        keep_file "$FILE" || exit
+    done
+    for FILE in $(ls "$SEAL_DIR" 2>/dev/null | grep -E "^(sealed|reset|restored)-"); do
+        mv -T "$SEAL_DIR/$FILE" "$HERE/drill-$FILE" || exit
+    done
+    mark blocked "$(date +%s)"
+    mv -T "$HERE/blocked" "$HERE/started" && sync "$HERE" && start_unit
+}
+step_start_again() {
+    require_open
+    step_may_start
+    unit_property ActiveState | grep -qxE "inactive|failed" || refuse "RKE2 is running"
+    start_unit
+}
+
+step_hold_plan() {
+    require_open
+    require_started
+    run_kubectl label nodes --all --overwrite "plan.upgrade.cattle.io/$1=disabled"
+}
+step_forget_password() {
+    require_started
+    require_first_time "forgot-$1"
+    run_kubectl -n kube-system delete secret "$1.node-password.rke2" && mark "forgot-$1"
+}
+step_delete_node() {
+    require_started
+    require_first_time "deleted-$1"
+    run_kubectl delete node "$1" --wait=false && mark "deleted-$1"
+}
+step_new_snapshot() {
+    require_started
+    require_first_time new-snapshot
+    take_snapshot after-restore || refuse "RKE2 saved no snapshot; see journalctl -u $UNIT"
+    mark new-snapshot
+}
+step_finish() {
+    require_open
+    require_started
+    has_database || [ -z "$HAS_ETCD" ] || refuse "this server has not joined etcd"
+    remove_guard && mark closed
+}
+
+# This step and the reset exclude each other. Only then may any old database be started again.
+step_cancel() {
+    require_open
+    ! has reset && ! has started || refuse "the reset has begun, so there is no way back"
+    mark cancelled
+}
+step_reinstall() {
+    step_cancel
+    require_stopped
+    run_installer "$(cat "$HERE/version-before")"
+}
+# The argument `joins` says that the own configuration of this server names another one.
+step_undo() {
+    step_cancel
+    require_version "$(cat "$HERE/version-before")"
+    if [ -e "$OLD_DATABASE" ]; then
+        [ ! -e "$DATABASE" ] || refuse "both $DATABASE and $OLD_DATABASE exist"
+        mv -T "$OLD_DATABASE" "$DATABASE" && sync "$DATA_DIR/server/db" || exit
+    fi
+    has_database || [ -z "$HAS_ETCD" ] || [ "$1" = joins ] ||
+        refuse "this server has no database and would found an empty cluster"
+    if has earlier-drop-in; then
+        write_file "$TOKEN_DROP_IN" <"$HERE/earlier-drop-in" || exit
+    elif grep -qsF "$ID" "$TOKEN_DROP_IN"; then
+        rm -f "$TOKEN_DROP_IN" || exit
+    fi
+    rm -f "$CONFIG_FILE.token-$ID" && remove_guard || exit
+    ! has was-running || start_unit || exit
+    mark closed
+}
+
+STEP=$1
+FUNCTION=step_$(echo "$STEP" | sed s/-/_/g)
+grep -q "^$FUNCTION() " "$SCRIPT" || refuse "there is no step \"$STEP\""
+# systemd runs these two while the step that started them may still hold the lock.
+if [ "$STEP" = may-start ] || [ "$STEP" = run-reset ]; then
+    "$FUNCTION"
+    exit
+fi
+[ "$(cat /etc/machine-id) $(uname -n)" = "$MACHINE" ] || refuse "this host is not $NODE"
+# With -o, a child that keeps running does not keep the lock.
+[ "$HOLDS_LOCK" ] || exec env HOLDS_LOCK=1 flock -o -w 60 -E 77 "$STATE_DIR/lock" sh "$SCRIPT" "$@"
+shift
+"$FUNCTION" "$@" && echo "$NODE: $STEP done" >&2

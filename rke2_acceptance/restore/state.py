@@ -1,0 +1,216 @@
+"""What the suite has observed of the nodes during a restore. These are plain values."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.nodes.rke2_config import CONFIG_PATH
+from rke2_acceptance.inventory.access import Rke2Paths
+from rke2_acceptance.inventory.cluster import Role
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+    from rke2_acceptance.components.nodes.api import Readyz
+    from rke2_acceptance.components.nodes.setting_values import TokenDigest
+    from rke2_acceptance.inventory.cluster import Node
+
+
+@dataclass(frozen=True, slots=True)
+class AttemptRecord:
+    """What a node has recorded about its latest restore. `Attempt` describes the fields."""
+
+    id: str = ""
+    server: str = ""
+    digest: str = ""
+    version: str = ""
+    replaces: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdMember:
+    """A member as etcd's peer port lists it. `node` is empty if the inventory does not have it."""
+
+    id: int
+    name: str
+    node: str
+    is_learner: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSettings:
+    """The settings with which RKE2 would start on a node.
+
+    Attributes:
+        server_url: The effective value of `server`.
+        server_origin: Where that value is set.
+        has_server_drop_in: Whether the restore's own file for `server` exists.
+        joins_by_itself: Whether `server` is set without that file.
+        token: The token in the configuration.
+        stored_token: The token that a server wrote at its last start.
+        error: Why the settings could not be read.
+    """
+
+    config_file: str = CONFIG_PATH
+    snapshot_directory: str = ""
+    server_url: str = ""
+    server_origin: str = ""
+    has_server_drop_in: bool = False
+    joins_by_itself: bool = False
+    token: TokenDigest | None = None
+    stored_token: TokenDigest | None = None
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeState:
+    """The state of one node.
+
+    Attributes:
+        machine: Its machine ID and its host name.
+        markers: The files that the steps of its latest attempt have left. See `node.sh`.
+        has_guard: Whether the start guard is on the disk and systemd has loaded it.
+        is_busy: Whether one of those steps is running.
+        files: Which of a few paths below the `server` directory exist.
+        preserved: The databases that were moved aside, by whatever means.
+        drill_markers: The markers of a restore drill that has not finished.
+        reset_age: The seconds since the reset began.
+        started_at: When the printed start was run, in seconds on the node's clock.
+        start_age: The seconds since that start, or since the node's boot if that is later.
+        uid: The UID of kube-system according to the node's own API server.
+    """
+
+    node: Node
+    machine: str = ""
+    paths: Rke2Paths = field(default_factory=Rke2Paths)
+    settings: NodeSettings = field(default_factory=NodeSettings)
+    record: AttemptRecord = field(default_factory=AttemptRecord)
+    markers: frozenset[str] = frozenset()
+    has_guard: bool = False
+    is_busy: bool = False
+    unit_state: str = ""
+    has_listeners: bool = False
+    version: str = ""
+    version_before: str = ""
+    volumes: tuple[str, ...] = ()
+    files: frozenset[str] = frozenset()
+    preserved: tuple[str, ...] = ()
+    drill_markers: tuple[str, ...] = ()
+    bootstrap_digests: Mapping[str, str] = field(default_factory=dict, repr=False)
+    saved_digest: str = ""
+    uploaded_digest: str = ""
+    running_reset: str = ""
+    reset_age: int = 0
+    reset_status: int | None = None
+    started_at: int = 0
+    start_age: int = 0
+    members: tuple[EtcdMember, ...] = ()
+    readyz: Readyz | None = None
+    uid: str = ""
+
+    @property
+    def name(self) -> str:
+        """Return the node's name."""
+        return self.node.name
+
+    @property
+    def is_server(self) -> bool:
+        """Return whether the node runs rke2-server."""
+        return self.node.role is Role.CONTROL_PLANE
+
+    @property
+    def has_open_attempt(self) -> bool:
+        """Return whether a restore has begun on the node and has not ended there."""
+        return bool(self.record.id) and "closed" not in self.markers
+
+    @property
+    def is_unit_stopped(self) -> bool:
+        """Return whether RKE2's unit is stopped. Its containers may still run."""
+        return self.unit_state in {"inactive", "failed"}
+
+    @property
+    def has_database(self) -> bool:
+        """Return whether RKE2 would start the server as an existing etcd member."""
+        return "db/etcd/member/wal" in self.files
+
+    @property
+    def is_api_ready(self) -> bool:
+        """Return whether the node's own API server is ready."""
+        return self.readyz is not None and self.readyz.ready
+
+    @property
+    def voters(self) -> frozenset[str]:
+        """Return the nodes that have a started, voting member according to this node's etcd."""
+        return frozenset(
+            member.node for member in self.members if member.name and not member.is_learner
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class ResetResult:
+    """How a reset ended.
+
+    Attributes:
+        failure: The finding about its failure, or "" if it succeeded.
+        is_fully_restored: Whether the snapshot is in place, and only the startup failed.
+    """
+
+    failure: str
+    is_fully_restored: bool
+
+
+@dataclass(frozen=True, slots=True)
+class RestoredObjects:
+    """What needs attention in the restored API.
+
+    Attributes:
+        unheld_plans: The Plans that could upgrade a node again after a rollback.
+        rejected_nodes: The nodes whose password is not the one in the snapshot.
+        absent_nodes: The Nodes that came back with the snapshot, but whose machines are gone.
+    """
+
+    unheld_plans: tuple[str, ...] = ()
+    rejected_nodes: tuple[str, ...] = ()
+    absent_nodes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """Everything on which the choice of the next action depends.
+
+    Attributes:
+        nodes: The nodes that have answered and are not declared off, by name.
+        unreachable: For each node whose state is not known, the reason.
+        answering: For each server that is declared off but answers, who has reached it.
+        saved: The servers whose archive is on the workstation, with the digest that they report.
+        reset: The result of the reset, from its end until its server is started.
+        objects: None until the restored API has answered.
+    """
+
+    now: datetime
+    nodes: Mapping[str, NodeState]
+    unreachable: Mapping[str, str] = field(default_factory=dict)
+    answering: Mapping[str, str] = field(default_factory=dict)
+    saved: frozenset[str] = frozenset()
+    reset: ResetResult | None = None
+    objects: RestoredObjects | None = None
+
+    @property
+    def servers(self) -> list[NodeState]:
+        """Return the states of the servers, in the inventory's order."""
+        return [state for state in self.nodes.values() if state.is_server]
+
+    def list_marked(self, attempt_id: str, marker: str) -> list[NodeState]:
+        """Return the nodes on which a step of this attempt has left the marker."""
+        return [
+            state
+            for state in self.nodes.values()
+            if state.record.id == attempt_id and marker in state.markers
+        ]
+
+    def find_api_server(self, uid: str) -> NodeState | None:
+        """Return a server whose API is ready and serves the cluster with this UID."""
+        serving = (state for state in self.servers if state.is_api_ready and state.uid == uid)
+        return next(serving, None)

@@ -1,0 +1,44 @@
+"""The options of a restore. Every pytest run loads this, so it imports almost nothing."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
+    "--snapshot": {"metavar": "FILE", "help": "the snapshot to restore, or its name on a server"},
+    "--server": {"metavar": "NODE", "help": "the server to restore on"},
+    "--rollback": {
+        "action": "store_true",
+        "default": None,
+        "help": "also go back to the snapshot's version; by default, undo the latest upgrade",
+    },
+    "--installer": {"metavar": "FILE", "help": "the script that installs RKE2 in a rollback"},
+    "--save-to": {"metavar": "DIR", "help": "where to save the present state (default: by the snapshot)"},
+    "--off": {
+        "action": "append",
+        "metavar": "'NODE: reason'",
+        "help": "state that a node is off and cannot start by itself",
+    },
+    "--back": {"action": "append", "metavar": "NODE", "help": "let a node that was off take part"},
+    "--destroyed": {
+        "action": "append",
+        "metavar": "'NODE: how'",
+        "help": "attest that a node's data no longer exists",
+    },
+    "--replace": {
+        "action": "append",
+        "metavar": "'ID: reason'",
+        "help": "the lead's decision to reset again after this unfinished restore",
+    },
+}
+"""The options that only a restore has. It shares the others with rolls."""
+OPTIONS_BY_STEP: Final = {
+    "before": (
+        *("--snapshot", "--token-file", "--server", "--rollback", "--to", "--installer"),
+        *("--save-to", "--accept", "--off", "--replace"),
+    ),
+    "next": ("--accept", "--off", "--back", "--destroyed", "--no-wait"),
+    "status": (),
+    "after": ("--accept", "--off", "--destroyed", "--no-wait"),
+    "abandon": ("--off", "--back", "--installer"),
+}

@@ -1,0 +1,187 @@
+"""The hooks that run one step of a restore. They are loaded only if `-m` selects such a step."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from rke2_acceptance.applylog.restore import ACCEPTED, COMMANDS
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.discovery.storage import verify_nodes
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.schema.writer import render_inventory
+from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.report.advice import parse_target_options
+from rke2_acceptance.restore.attempt import Attempt, Workspace
+from rke2_acceptance.restore.commands import CommandFormatter
+from rke2_acceptance.restore.context import RestoreContext, RestoreRequest, RestoreRun
+from rke2_acceptance.session import marks, target
+from rke2_acceptance.session.outcomes import NotRunError
+from rke2_acceptance.session.restore.procedure import STEPS
+from rke2_acceptance.session.restore.request import parse_request
+from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, RUN, SELECTED_ITEMS
+from rke2_acceptance.transport.ssh.export import format_ssh_config
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.procedure.procedure import Task
+    from rke2_acceptance.queries.findings import Wait
+    from rke2_acceptance.session.run import Run
+
+_REQUEST: Final = pytest.StashKey[RestoreRequest]()
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
+    """Turn the selected tests into the step's gates, and decide whether the operator may go on."""
+    config = session.config
+    if config.option.collectonly or CLUSTER not in config.stash:
+        return (yield)
+    try:
+        with target.convert_to_usage_error(InconclusiveError):
+            _prepare_step(session)
+    except pytest.UsageError:
+        target.disable_html_report(config)
+        raise
+    result = yield
+    if run := config.stash.get(RUN, None):
+        may_go_on = all(_is_passed_or_accepted(run, key) for _, _, key in run.selected)
+        config.stash[COMMAND_FAILED] = not may_go_on
+        if may_go_on:
+            session.testsfailed = 0
+            commands = [line for record in run.records for line in record.facts.get(COMMANDS, ())]
+            config.hook.rke2_restore_step_passed(config=config, commands=commands)
+    return result
+
+
+def _prepare_step(session: pytest.Session) -> None:
+    """Read the options, and put the step's gates into running order."""
+    config = session.config
+    cluster = config.stash[CLUSTER]
+    step = config.option.markexpr.strip().removeprefix("restore_")
+    items = {getattr(item, "function", None): item for item in session.items}
+    if step not in STEPS or items.keys() != {entry.test for entry in STEPS[step].list_gates()}:
+        raise pytest.UsageError("a step of a restore runs alone and as a whole: `-m restore_next`")
+    workspace = _get_workspace(config)
+    _require_known_nodes(cluster, workspace)
+    config.stash[_REQUEST] = parse_request(config, step, cluster)
+    if config.option.plan:
+        return
+    attempt = workspace.load() or Attempt()
+    session.items.clear()
+    for task, declared in STEPS[step].expand(attempt, cluster).tasks:
+        item = items[declared.test]
+        del item.stash[marks.CUSTOM_CHECK]
+        item.stash[marks.GATE] = task.gate
+        item.stash[marks.ADMIT] = partial(_admit, config, task)
+        session.items.append(item)
+    config.stash[SELECTED_ITEMS] = list(session.items)
+    config.hook.rke2_restore_step_starting(
+            config=config,
+            directory=workspace.path,
+            snapshot=config.stash[_REQUEST].snapshot if step == "before" else None,
+            is_new=step == "before" and (attempt.is_over or not attempt.id),
+        )
+
+
+def _get_workspace(config: pytest.Config) -> Workspace:
+    """Return the directory of the cluster's restore."""
+    return Workspace(Path(config.option.reports, config.stash[CLUSTER].name, "restore").absolute())
+
+
+def _require_known_nodes(cluster: Cluster, workspace: Workspace) -> None:
+    """Refuse a cluster whose discovery failed, and offer the nodes of an earlier one."""
+    if not cluster.is_undiscovered:
+        return
+    advice = "Name its nodes in an inventory, and use --inventory=FILE."
+    if cluster.source.is_file():
+        nodes = tuple(replace(node, unreachable_reason=None) for node in cluster.nodes)
+        path = _write_inventory(replace(cluster, nodes=nodes), workspace)
+        advice = f"To use the nodes of the last discovery, replace --ssh with --inventory={path}"
+    reason = Finding(cluster.discovery_errors[0]).headline
+    raise pytest.UsageError(f"the cluster could not be discovered: {reason}\n{advice}")
+
+
+def _write_inventory(cluster: Cluster, workspace: Workspace) -> Path:
+    """Store a discovered cluster, because discovery needs the API that the restore stops."""
+    return workspace.write("inventory.yaml", render_inventory(replace(cluster, limits=Limits())))
+
+
+def _is_passed_or_accepted(run: Run, key: str) -> bool:
+    """Return whether a gate of this run lets the restore go on."""
+    return any(
+        record.key == key and (record.verdict is Verdict.PASS or ACCEPTED in record.facts)
+        for record in run.records
+    )
+
+
+def _admit(config: pytest.Config, task: Task) -> None:
+    """Raise `NotRunError` if a gate that this one waits for has neither passed nor is accepted."""
+    for key in task.waits_for:
+        if not _is_passed_or_accepted(config.stash[RUN], key):
+            reason = Finding(f"waits for {key}", code=FindingCode.PREREQUISITE)
+            raise NotRunError(Verdict.BLOCKED, reason)
+
+
+def _list_target_options(config: pytest.Config, run: Run) -> list[str]:
+    """Return the options with which the later steps name this cluster."""
+    options = parse_target_options(run.command)
+    if config.option.lab:
+        return [*options, *(f"--scenario={name}" for name in config.option.scenario)]
+    if run.cluster.discovered and config.stash[_REQUEST].step == "before":
+        path = _write_inventory(verify_nodes(run.cluster, run.client)[0], _get_workspace(config))
+        kept = [word for word in options if not word.startswith(("--ssh=", "--sudo-password-hosts"))]
+        return [f"--inventory={path}", *kept]
+    return options
+
+
+@pytest.fixture(scope="session")
+def restore_run(pytestconfig: pytest.Config, run: Run) -> RestoreRun:
+    """Provide what the gates of the step share."""
+    option = pytestconfig.option
+    workspace = _get_workspace(pytestconfig)
+    hosts = [run.cluster.admin_host, *(node.name for node in run.cluster.nodes)]
+    formatter = CommandFormatter(
+        run.cluster,
+        workspace,
+        partial(format_ssh_config, run.client.bastion, hosts),
+        has_sudo_password=bool(option.ask_sudo_password or option.sudo_password_file),
+    )
+    if option.lab and pytestconfig.stash[_REQUEST].step in {"next", "abandon"}:
+        run.add_note("in a rehearsal, the lab runs the printed commands for you")
+    options = _list_target_options(pytestconfig, run)
+    return RestoreRun(
+        request=pytestconfig.stash[_REQUEST],
+        workspace=workspace,
+        client=run.client,
+        formatter=formatter,
+        operator=run.operator,
+        run_id=run.ledger.run,
+        read_log=run.ledger.read,
+        write_log=run.write_log,
+        format_command=lambda step: shlex.join([COMMAND_NAME, "restore", step, *options]),
+        download_directory=workspace.path if option.lab else Path.cwd(),
+        progress=run.live.show_share,
+    )
+
+
+@pytest.fixture
+def restore(restore_run: RestoreRun, run: Run, wait: Wait) -> RestoreContext:
+    """Provide a gate of a restore with the cluster, the attempt and the state of the nodes."""
+    assert run.current is not None
+    client = PathLookupClient(run.cluster, run.client)
+    now = datetime.now(UTC)
+    return RestoreContext(
+        run.cluster, client, run.current.gate.id, now, run.current.facts, restore_run, wait=wait
+    )

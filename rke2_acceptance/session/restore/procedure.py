@@ -1,0 +1,25 @@
+"""The steps of a restore. The tests in `tests/restore/` declare their gates."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rke2_acceptance.inventory.run_kinds import RESTORE_STEPS
+from rke2_acceptance.procedure.gate import Step
+from rke2_acceptance.procedure.repeatable import RepeatableStep
+
+
+class RestorePhase(Step):
+    """The beginnings of the ids of each step's gates."""
+
+    BEFORE = "restore.before"
+    NEXT = "restore.next"
+    STATUS = "restore.status"
+    AFTER = "restore.after"
+    ABANDON = "restore.abandon"
+
+
+STEPS: Final = {
+    name: RepeatableStep(RestorePhase(f"restore.{name}"), summary)
+    for name, summary in RESTORE_STEPS.items()
+}

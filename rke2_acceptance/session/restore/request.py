@@ -1,0 +1,132 @@
+"""Reads the command line of a step of a restore, and refuses it before any host is contacted."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+from rke2_acceptance.inventory.names import expand_host_name
+from rke2_acceptance.inventory.text import quote_argument, suggest_names
+from rke2_acceptance.restore.context import RestoreRequest
+from rke2_acceptance.rolls.version import Rke2Version
+from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
+from rke2_acceptance.session.changes.drills import parse_window_seconds
+from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
+from rke2_acceptance.session.restore.procedure import STEPS
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_STATEMENTS: Final = ("--accept", "--off", "--destroyed", "--replace")
+# These can be accepted although they are not gates of the step.
+_RISKS_BY_STEP: Final = {
+    "before": ("volumes",),
+    "next": ("quorum", "volumes", "unsaved", "normal-start"),
+}
+
+
+def parse_request(config: pytest.Config, step: str, cluster: Cluster) -> RestoreRequest:
+    """Return the options of the step, or raise `UsageError`."""
+    given = _read_options(config, step)
+    if not cluster.etcd_nodes:
+        raise pytest.UsageError("this cluster has no etcd, so restore its external datastore")
+    accepted, off, destroyed, replaced = (
+        _parse_statements(name, given.get(name, [])) for name in _STATEMENTS
+    )
+    _require_acceptable(step, accepted)
+    request = RestoreRequest(
+        step,
+        snapshot=given.get("--snapshot", ""),
+        token_file=_parse_path(given.get("--token-file")) or cluster.controller.get("node_token"),
+        server=_find_node(cluster, given["--server"]) if "--server" in given else "",
+        is_rollback="--rollback" in given,
+        version=given.get("--to", ""),
+        installer=_parse_path(given.get("--installer")),
+        save_directory=_parse_path(given.get("--save-to")),
+        authorized_by=config.option.authorize or "",
+        window=parse_window_seconds(config.option.window) if config.option.window else 0.0,
+        may_wait="--no-wait" not in given,
+        accepted=accepted,
+        off={_find_node(cluster, name): reason for name, reason in off.items()},
+        back=tuple(_find_node(cluster, name) for name in given.get("--back", ())),
+        destroyed={_find_node(cluster, name): reason for name, reason in destroyed.items()},
+        replaced=replaced,
+    )
+    if step == "before" and not config.option.plan:
+        _require_complete(request, cluster)
+    return request
+
+
+def _read_options(config: pytest.Config, step: str) -> dict[str, Any]:
+    """Return the value of each option that was given, by its short name."""
+    names = dict.fromkeys(name for options in OPTIONS_BY_STEP.values() for name in options)
+    values = {name: config.getoption(f"--rke2-{name.removeprefix('--')}") for name in names}
+    given = {name: value for name, value in values.items() if value is not None}
+    for name, value in given.items():
+        if name not in OPTIONS_BY_STEP[step]:
+            steps = " or ".join(other for other in STEPS if name in OPTIONS_BY_STEP[other])
+            raise pytest.UsageError(f"{name} belongs to restore {steps}, not to restore {step}")
+        if not value:
+            raise pytest.UsageError(f"{name}= is empty: is a variable unset?")
+        if name in _STATEMENTS and not config.option.authorize:
+            raise pytest.UsageError(f"{name} needs the name of who decides it: --authorize=NAME")
+    return given
+
+
+def _parse_statements(option: str, values: list[str]) -> dict[str, str]:
+    """Return the reason for each name in values of the form `NAME: reason`."""
+    statements = {}
+    for value in values:
+        name, _, reason = map(str.strip, clean_option_text(value, option).partition(":"))
+        if not name or reason in {"", "REASON", "HOW"}:
+            raise pytest.UsageError(f'{option}: expected "{name or "NAME"}: your own reason"')
+        statements[name] = parse_required_text(reason, option)
+    return statements
+
+
+def _require_acceptable(step: str, accepted: dict[str, str]) -> None:
+    """Raise `UsageError` for a name that this step cannot accept."""
+    gate_ids = (entry.gate.id for entry in STEPS[step].list_gates() if entry.acceptable)
+    choices = [*(gate_id.rpartition(".")[2] for gate_id in gate_ids), *_RISKS_BY_STEP.get(step, ())]
+    for name in accepted.keys() - set(choices):
+        raise pytest.UsageError(
+            f"--accept: restore {step} cannot accept {quote_argument(name)}. "
+            f"It can accept {', '.join(choices)}."
+        )
+
+
+def _find_node(cluster: Cluster, name: str) -> str:
+    """Return the node's name in the inventory, or raise `UsageError`."""
+    names = [node.name for node in cluster.nodes]
+    if (expanded := expand_host_name(name, names)) not in names:
+        message = f"{cluster.name} has no node {quote_argument(name)}. {suggest_names(name, names)}"
+        raise pytest.UsageError(message.strip())
+    return expanded
+
+
+def _parse_path(value: str | None) -> Path | None:
+    """Return an option's absolute path. The shell does not expand `~` after an equals sign."""
+    return Path(os.path.expanduser(value)).absolute() if value else None  # noqa: PTH111
+
+
+def _require_complete(request: RestoreRequest, cluster: Cluster) -> None:
+    """Raise `UsageError` unless `before` knows what to restore, where, and with which token."""
+    servers = [node.name for node in cluster.etcd_nodes if node.name not in request.off]
+    if not (request.snapshot or request.is_rollback):
+        raise pytest.UsageError(
+            "name the snapshot with --snapshot=FILE. The newest one may already have the damage."
+        )
+    if request.server not in servers:
+        raise pytest.UsageError(f"--server must name the server to restore on: {', '.join(servers)}")
+    if request.token_file is None:
+        raise pytest.UsageError("name the token of the snapshot's time with --token-file=PATH")
+    if (request.version or request.installer) and not request.is_rollback:
+        raise pytest.UsageError("--to and --installer need --rollback")
+    if request.version:
+        try:
+            Rke2Version.parse(request.version)
+        except ValueError:
+            raise pytest.UsageError("--to: expected a version such as v1.36.3+rke2r1") from None

@@ -1,0 +1,22 @@
+"""The gate of `restore abandon`. `rke2_acceptance/restore/way_back.py` has its rules."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.restore import steps
+from rke2_acceptance.session.restore.procedure import STEPS
+
+if TYPE_CHECKING:
+    from rke2_acceptance.restore.context import RestoreContext
+
+pytestmark = pytest.mark.restore_abandon
+gate = STEPS["abandon"].gate
+
+
+@gate("action", stop="Start, stop and move nothing by hand.")
+def test_action(restore: RestoreContext) -> None:
+    """No reset has begun, so the nodes can go back to how they were."""
+    steps.require_way_back(restore)

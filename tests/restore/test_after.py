@@ -1,0 +1,78 @@
+"""The gates of `restore after`. They can be repeated."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.restore import after, steps
+from rke2_acceptance.session.restore.procedure import STEPS
+
+if TYPE_CHECKING:
+    from rke2_acceptance.restore.context import RestoreContext
+
+pytestmark = pytest.mark.restore_after
+gate = STEPS["after"].gate
+NEEDS_STEPS = ["restore.after.steps"]
+CALL_THE_LEAD = "Do not reset again. Call the lead."
+
+
+@gate("steps", stop="The restore is not finished.")
+def test_steps(restore: RestoreContext) -> None:
+    """Every node was started, no guard is left, and `server` is put back."""
+    steps.resume_attempt(restore)
+    steps.record_reset(restore)
+    restore.require(after.check_steps_finished)
+
+
+@gate("etcd", stop=CALL_THE_LEAD, depends_on=NEEDS_STEPS)
+def test_etcd(restore: RestoreContext) -> None:
+    """The servers form one etcd cluster without an alarm."""
+    restore.require(after.check_one_etcd_cluster)
+
+
+@gate("identity", stop=CALL_THE_LEAD, depends_on=["restore.after.etcd"])
+def test_identity(restore: RestoreContext) -> None:
+    """The API endpoint serves the snapshot's cluster."""
+    restore.require_eventually(
+        after.check_endpoint_serves_snapshot,
+        description="the API endpoint serves the restored cluster",
+        within=restore.limits.vip_settle,
+    )
+
+
+@gate("journals", stop=CALL_THE_LEAD, depends_on=NEEDS_STEPS, acceptable=True)
+def test_journals(restore: RestoreContext) -> None:
+    """The servers have logged no crash or corruption since their start."""
+    servers = after.get_running_cluster(restore).etcd_nodes
+    restore.require_unless_accepted(restore.for_each_node(servers, after.check_journal_since_start))
+
+
+@gate("backup", stop="The restored cluster has no backup.", depends_on=["restore.after.identity"])
+def test_backup(restore: RestoreContext) -> None:
+    """The restored cluster has a new snapshot."""
+    restore.require(after.check_new_snapshot)
+
+
+@gate("rollback", stop="The upgrade could start again.", depends_on=NEEDS_STEPS, kinds=["rollback"])
+def test_rollback(restore: RestoreContext) -> None:
+    """Every node has the old version, and no Plan would upgrade it."""
+    restore.require(after.check_rollback_holds)
+
+
+@gate("complete", stop="The cluster runs, but the restore is not complete.", last=True)
+def test_complete(restore: RestoreContext) -> None:
+    """No server is left that could start with its old database."""
+    restore.require(after.check_no_server_left_off)
+    after.complete_attempt(restore)
+
+
+@gate("workloads", stop="Repair these as usual. Do not restore again.", last=True)
+def test_workloads(restore: RestoreContext) -> None:
+    """The nodes and the workloads are healthy."""
+    restore.require_eventually(
+        after.check_workloads,
+        description="the nodes and the workloads have recovered",
+        within=restore.limits.roll_recovery if restore.request.may_wait else 0.0,
+    )

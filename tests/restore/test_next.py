@@ -1,0 +1,22 @@
+"""The gate of `restore next`. `rke2_acceptance/restore/decision.py` has its rules."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.restore import steps
+from rke2_acceptance.session.restore.procedure import STEPS
+
+if TYPE_CHECKING:
+    from rke2_acceptance.restore.context import RestoreContext
+
+pytestmark = pytest.mark.restore_next
+gate = STEPS["next"].gate
+
+
+@gate("action", stop="Start, stop and move nothing by hand.")
+def test_action(restore: RestoreContext) -> None:
+    """The state of the nodes permits the next action."""
+    steps.require_next_action(restore)

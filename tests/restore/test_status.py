@@ -1,0 +1,22 @@
+"""The gate of `restore status`, which puts the state of the servers into the log."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.restore import steps
+from rke2_acceptance.session.restore.procedure import STEPS
+
+if TYPE_CHECKING:
+    from rke2_acceptance.restore.context import RestoreContext
+
+pytestmark = pytest.mark.restore_status
+gate = STEPS["status"].gate
+
+
+@gate("nodes", stop="A server that is on can form a second cluster.")
+def test_nodes(restore: RestoreContext) -> None:
+    """The state of every node is known."""
+    restore.require(steps.check_status)

@@ -26,6 +26,7 @@ class Stage(StrEnum):
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
         UPGRADE: The manual's upgrade playbook, run by Ansible.
+        RESTORE: A gated restore after the loss of a namespace and of two servers' data.
         PODS: On real pods, the overlay, a healthy cluster and two faults of POD_CAUSES.
         POD_HEALTH: On real pods, the health command with five broken workloads.
         POD_NETWORK: On real pods, the network command under real faults.
@@ -48,6 +49,7 @@ class Stage(StrEnum):
     HEALTH = "health"
     SSH = "ssh"
     UPGRADE = "upgrade"
+    RESTORE = "restore"
     PODS = "pods"
     POD_HEALTH = "pod-health"
     POD_NETWORK = "pod-network"
@@ -60,12 +62,20 @@ class Stage(StrEnum):
 
 
 STANDALONE_STAGES: Final = frozenset(
-    {Stage.PLANS, Stage.SNAPSHOTS, Stage.TESTINFRA, Stage.HEALTH, Stage.SSH, Stage.UPGRADE}
+    {
+        Stage.PLANS,
+        Stage.SNAPSHOTS,
+        Stage.TESTINFRA,
+        Stage.HEALTH,
+        Stage.SSH,
+        Stage.UPGRADE,
+        Stage.RESTORE,
+    }
 )
 """The stages that do not need the runbook's gates to have run before."""
 
 _RUNBOOK_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
-DEFAULT_STAGES: Final = _RUNBOOK_STAGES | {Stage.SNAPSHOTS, Stage.PODS}
+DEFAULT_STAGES: Final = _RUNBOOK_STAGES | {Stage.SNAPSHOTS, Stage.RESTORE, Stage.PODS}
 DEFAULT_FAULTS: Final = frozenset(
     {"token-readable", "keepalived-killed", "taint-removed", "nat-everywhere"}
 )

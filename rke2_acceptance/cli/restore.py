@@ -22,7 +22,14 @@ _DESCRIPTION: Final = (
     "Exit status: 0 do what was printed; 1 do not go on; 2 interrupted; "
     "3 the log cannot be written; 4 refused."
 )
-_TARGET_OPTIONS: Final = ("--inventory", "--ssh", "--ssh-config", "--reports", "--operator", "--lab")
+_TARGET_OPTIONS: Final = (
+    "--inventory",
+    "--ssh",
+    "--ssh-config",
+    "--reports",
+    "--operator",
+    "--lab",
+)
 _HELP_OF_SHARED_OPTIONS: Final = {
     "--token-file": "the server token of the snapshot's time (default: the inventory's)",
     "--to": "with --rollback: the version to install (default: the snapshot's)",

@@ -82,6 +82,9 @@ SUBCOMMANDS: Final = {
     "backup": Subcommand(
         "cli.backup:main", "verify an etcd snapshot and your saved token", "cli.backup:describe"
     ),
+    "restore": Subcommand(
+        "cli.restore:main", "gate a restore, or the rollback of an upgrade", "cli.restore:describe"
+    ),
     "status": Subcommand(
         "cli.tools:status",
         "show what has passed, what is open and what is next",

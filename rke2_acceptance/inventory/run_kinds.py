@@ -36,6 +36,8 @@ class RunKind:
         plan: A function that records the run's requests in a `DryRunSandbox`, for `--plan`.
         summarize: A function that takes the records of a run that passed, and returns the headline
             and the rows of its card.
+        build_cards: A function that takes the records of a complete run and the log, and returns
+            all of its cards, whether it passed or not.
         extend_json: A function that takes the `Result` and the records, and returns what
             `--format=json` prints.
         template: A template whose macro `section(record)` presents a record in the report. It
@@ -52,6 +54,7 @@ class RunKind:
     plugin: str | None = None
     plan: str | None = None
     summarize: str | None = None
+    build_cards: str | None = None
     extend_json: str | None = None
     template: str | None = None
     hidden_facts: tuple[str, ...] = ()
@@ -77,6 +80,13 @@ class RunKind:
         return marker if marker in self.markers else next(iter(self.markers))
 
 
+RESTORE_STEPS: Final = {
+    "before": "check the snapshot, the token and the nodes, and show the loss",
+    "next": "observe the nodes, and print the one action that is safe now",
+    "status": "show each server's reset flag, databases, members and readiness",
+    "after": "check that the snapshot's cluster is back",
+    "abandon": "print the way back, as long as the reset has not begun",
+}
 RUN_KINDS: Final = (
     RunKind(
         name="network",
@@ -106,6 +116,17 @@ RUN_KINDS: Final = (
         template="backup.html",
         hidden_facts=("results", "backup", RERUN_FACT),
         findings_name_subject=True,
+    ),
+    RunKind(
+        name="restore",
+        title="the restore",
+        markers={f"restore_{step}": summary for step, summary in RESTORE_STEPS.items()},
+        options=("--accept", "--authorize", "--no-wait", "--to", "--token-file"),
+        works_with_ssh=True,
+        plugin="session.restore.plugin",
+        plan="restore.plan:plan_restore_step",
+        build_cards="report.restore:build_restore_cards",
+        hidden_facts=("commands", "headline", "rows"),
     ),
 )
 

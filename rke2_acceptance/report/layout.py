@@ -122,7 +122,12 @@ def format_card(card: Card, max_rows: int | None = _MAX_ROWS) -> Iterator[str]:
 def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list[str]:
     """Return the rows to show under one label when space is limited."""
     # A repair that is cut short can do more harm than none.
-    if card.is_urgent or card.is_unabridged or (card.is_health and label == "fix") or not rows[max_rows + 1 :]:
+    if (
+        card.is_urgent
+        or card.is_unabridged
+        or (card.is_health and label == "fix")
+        or not rows[max_rows + 1 :]
+    ):
         return rows
     if card.records and not card.is_health:
         # For the same reason, all steps of the first finding's hint are shown.

@@ -25,7 +25,7 @@ _MILD_FAILURES: Final = {
 
 
 def build_restore_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
-    """Return a card for each problem that was not accepted, or else the card that says what to do."""
+    """Return a card for each problem that was not accepted, or else one that says what to do."""
     failed = [
         record
         for record in records
@@ -48,7 +48,10 @@ def _build_permission_card(records: Sequence[GateRecord]) -> Card:
             text = f"{record.gate} stays {record.verdict}, accepted by {record.facts[ACCEPTED]}"
             rows.setdefault("risk", []).append(to_single_line(text))
         if commands := as_list(record.facts.get(COMMANDS)):
-            rows["run"] = ["on this workstation:", *(to_single_line(str(line)) for line in commands)]
+            rows["run"] = [
+                "on this workstation:",
+                *(to_single_line(str(line)) for line in commands),
+            ]
     if "next" in rows:
         rows["next"] = rows.pop("next")
     headline = to_single_line("".join(str(record.facts.get(HEADLINE, "")) for record in records))

@@ -93,7 +93,9 @@ def check_endpoint_serves_snapshot(ctx: RestoreContext) -> Iterator[str]:
     for where, uid in uids.items():
         if uid != ctx.attempt.uid:
             expected = f"expected the snapshot's {ctx.attempt.uid}"
-            yield Finding(f"kube-system has the UID {uid or 'none'}", where=where, expected=expected)
+            yield Finding(
+                f"kube-system has the UID {uid or 'none'}", where=where, expected=expected
+            )
 
 
 def check_journal_since_start(ctx: RestoreContext, node: Node) -> Findings:
@@ -151,8 +153,8 @@ def check_no_server_left_off(ctx: RestoreContext) -> Iterator[Finding]:
             continue
         yield Finding(
             f"{node.name} is still off, and may have its old database",
-            hint=f"boot it alone, with rke2-server disabled, and add `--back={node.name}` to `next`\n"
-            f'if its disk is gone, add `--destroyed="{node.name}: HOW" --authorize=NAME` to `after`',
+            hint=f"boot it alone, with RKE2 disabled, and add `--back={node.name}` to `next`\n"
+            f'if it is wiped, add `--destroyed="{node.name}: HOW" --authorize=NAME` to `after`',
         )
 
 
@@ -166,7 +168,9 @@ def complete_attempt(ctx: RestoreContext) -> None:
     if ctx.cluster.workers and not attempt.version:
         notes.append("Restart the controllers that ran on agents, whose caches may be stale.")
     if ctx.observation.list_marked(attempt.id, "token-set"):
-        notes.append(f"Put the snapshot's token into your settings, and remove {scripts.TOKEN_DROP_IN}.")
+        notes.append(
+            f"Put the snapshot's token into your settings, and remove {scripts.TOKEN_DROP_IN}."
+        )
     if attempt.plans:
         notes.append("A Plan stays held until you remove its label plan.upgrade.cattle.io/NAME.")
     ctx.show("note", notes)

@@ -3,8 +3,6 @@
 How far the attempt has come is never stored here. Every step reads that from the nodes.
 """
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass
 from datetime import datetime

@@ -56,7 +56,9 @@ def check_not_provisioned_by_rancher(ctx: RestoreContext) -> Iterator[Finding]:
         for state in ctx.observation.servers
         for file in ctx.query(Startup).sources(state.node)[1]
     )
-    if ctx.cluster.has(Part.RANCHER_PROVISIONED) or any(path.endswith(RANCHER_FILE) for path in paths):
+    if ctx.cluster.has(Part.RANCHER_PROVISIONED) or any(
+        path.endswith(RANCHER_FILE) for path in paths
+    ):
         hint = Fix("restore the snapshot in Rancher, under Cluster Management")
         yield Finding("Rancher has provisioned this cluster, and would undo the steps", hint=hint)
 
@@ -168,7 +170,10 @@ def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
 def check_steps_can_run(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
     """Yield a finding for whatever would make a printed step fail on the node."""
     state = ctx.observation.nodes[node.name]
-    programs = ["flock", *(f"{state.paths.prefix}/bin/{name}" for name in ("rke2", "rke2-killall.sh"))]
+    programs = [
+        "flock",
+        *(f"{state.paths.prefix}/bin/{name}" for name in ("rke2", "rke2-killall.sh")),
+    ]
     if state.is_server:
         programs += ["bash", "curl", "systemd-run", "tar", "timeout"]
     script = f"for name in {' '.join(programs)}; do command -v $name >/dev/null || echo $name; done"
@@ -179,7 +184,9 @@ def check_steps_can_run(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
     for key in ("cluster-reset", "cluster-reset-restore-path"):
         if BOOLEANS.get(get_value(settings.values, key) or "false") is not False:
             hint = Fix(f"remove it from {settings.locate(key)}")
-            yield Finding(f"`{key}` is set, and would apply to every start", where=node.name, hint=hint)
+            yield Finding(
+                f"`{key}` is set, and would apply to every start", where=node.name, hint=hint
+            )
     unit = settings.unit
     if node.name == ctx.attempt.server and (unit.flags or unit.program != unit.binary):
         yield Finding(
@@ -191,7 +198,9 @@ def check_steps_can_run(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
     mounts = ctx.query(Mounts).for_node(node).mounts if node.runs_etcd else ()
     if any(f"{mount.target}/".startswith(f"{database}/") for mount in mounts):
         hint = Fix("mount that disk at server/db instead")
-        yield Finding(f"{database} has a mount point and cannot be moved", where=node.name, hint=hint)
+        yield Finding(
+            f"{database} has a mount point and cannot be moved", where=node.name, hint=hint
+        )
 
 
 def _run_as_root(ctx: RestoreContext, node: Node, script: str) -> CommandResult:

@@ -30,7 +30,9 @@ def check_nodes_accounted_for(observation: Observation) -> Iterator[Finding]:
     for name, reason in observation.unreachable.items():
         cause = split_into_findings(reason)[0]
         declaration = f'`--off="{name}: REASON" --authorize=NAME`'
-        advice = f"if {name} is lost, make sure that it cannot start by itself, and add {declaration}"
+        advice = (
+            f"if {name} is lost, make sure that it cannot start by itself, and add {declaration}"
+        )
         yield Finding(
             f"the state of {name} is not known",
             details=[cause.headline, *cause.details],
@@ -52,7 +54,7 @@ def check_no_other_attempt(attempt: Attempt, observation: Observation) -> Iterat
 
 
 def check_quorum(cluster: Cluster, observation: Observation) -> Iterator[Finding]:
-    """Yield a finding unless every server is a started voter with a ready API (the runbook's P1)."""
+    """Yield a finding unless every server is a started voter with a ready API (P1)."""
     expected = {node.name for node in cluster.etcd_nodes}
     for node in cluster.control_planes:
         state = observation.nodes.get(node.name)

@@ -140,7 +140,7 @@ class RestoreContext(Context):
         self.facts.setdefault(ROWS, []).extend([label, line] for line in lines)
 
     def conclude(self, headline: str) -> None:
-        """Set the sentence that the result of the step starts with, if it lets the operator go on."""
+        """Set the first sentence of the step's result, if it lets the operator go on."""
         self.facts[HEADLINE] = headline
 
     def apply_statements(self) -> None:

@@ -196,7 +196,7 @@ class _Restore:
         return build_action(title, [self.first], "upload")
 
     def _correct_settings(self) -> Iterator[Decision | None]:
-        """Yield the action that corrects `server` and the token, or a stop if that had no effect."""
+        """Yield the action that corrects `server` and the token, or a stop if it cannot."""
         commands = []
         for state in self.list_unmarked("started", "reset"):
             if state.is_server and not self._has_right_server(state):
@@ -356,10 +356,14 @@ class _Restore:
                 yield Finding("is a member of a second etcd cluster", where=state.name)
             elif any(member.name and member.node not in names for member in state.members):
                 observed = "etcd has members that this restore has not started"
-                yield Finding(observed, where=state.name, details=[conditions.format_members(state)])
+                yield Finding(
+                    observed, where=state.name, details=[conditions.format_members(state)]
+                )
             elif self.attempt.version not in {"", state.version}:
                 observed = f"RKE2 {state.version} was installed during the rollback"
-                yield Finding(observed, where=state.name, expected=f"expected {self.attempt.version}")
+                yield Finding(
+                    observed, where=state.name, expected=f"expected {self.attempt.version}"
+                )
 
     def _wait_until_joined(self, state: NodeState) -> Wait | Stop | None:
         """Return a wait while a started node is joining, and a stop once that takes too long."""
@@ -391,7 +395,9 @@ class _Restore:
         if objects.unheld_plans and server.has_open_attempt:
             yield Action(
                 "Hold the Plans that would upgrade the nodes again. Do it at once",
-                tuple(NodeCommand(server.name, "hold-plan", (name,)) for name in objects.unheld_plans),
+                tuple(
+                    NodeCommand(server.name, "hold-plan", (name,)) for name in objects.unheld_plans
+                ),
                 "This labels the nodes, so it also holds a Plan that Git puts back.",
             )
         names = [name for name in objects.rejected_nodes if not self.list_marked(f"forgot-{name}")]

@@ -210,7 +210,9 @@ class RestoreObserver(Observer):
         path = f"{scripts.STATE_DIR}/{server.record.id}/reset.log"
         script = f"[ ! -e {path} ] || tail -c {MAX_OUTPUT_BYTES} {path}"
         result = yield build_root_request(self.cluster, server.node, script)
-        return evaluate_reset_output(server, require_success(result).stdout.decode(errors="replace"))
+        return evaluate_reset_output(
+            server, require_success(result).stdout.decode(errors="replace")
+        )
 
     def _read_objects(
         self, server: NodeState, attempt: Attempt, observation: Observation
@@ -287,8 +289,14 @@ def evaluate_reset_output(server: NodeState, output: str) -> ResetResult:
     if server.reset_status is None:
         observed = "the reset ended without an exit status: it was stopped, or the node rebooted"
         return ResetResult(Finding(observed, where=server.name), is_restored)
-    states = ("failed", "failed", "exit-code") if server.reset_status else ("active", "exited", "success")
-    unit = TransientUnit(get_reset_unit_name(server.record.id), "loaded", *states, server.reset_status)
+    states = (
+        ("failed", "failed", "exit-code")
+        if server.reset_status
+        else ("active", "exited", "success")
+    )
+    unit = TransientUnit(
+        get_reset_unit_name(server.record.id), "loaded", *states, server.reset_status
+    )
     lines = tuple(parse_log_line(line) for line in output.splitlines() if line.strip())
     verdict = evaluate_reset(ResetRun(server.name, unit, lines))
     return ResetResult("" if verdict.state is ResetState.SUCCEEDED else verdict.reason, is_restored)

@@ -22,14 +22,16 @@ STATE_DIR: Final = "/var/lib/rke2-restore"
 """It is outside RKE2's directories, so that the guard outlasts their removal."""
 GUARD_FILE: Final = "91-rke2-restore.conf"
 SERVER_DROP_IN: Final = "zzz-restore-server.yaml"
-TOKEN_DROP_IN: Final = "zzz-restore-token.yaml"  # noqa: S105 the name of a file
+TOKEN_DROP_IN: Final = "zzz-restore-token.yaml"
 SYSTEM_PATHS: Final = {
     "STATE_DIR": STATE_DIR,
     "SEAL_DIR": SEAL_DIR,
     "UNIT_DIR": "/etc/systemd/system",
     "MOUNTS_FILE": "/proc/mounts",
 }
-_VOLUME_PATTERN: Final = "^/dev/(rbd|nbd)|/kubernetes.io[~/](csi|rbd|cephfs|nfs|iscsi|fc|local-volume)/"
+_VOLUME_PATTERN: Final = (
+    "^/dev/(rbd|nbd)|/kubernetes.io[~/](csi|rbd|cephfs|nfs|iscsi|fc|local-volume)/"
+)
 
 
 @cache

@@ -184,7 +184,9 @@ def check_servers_of_this_cluster(ctx: RestoreContext) -> Iterator[Finding]:
         observed = "neither a server nor the log shows whether this is the snapshot's cluster"
         yield Finding(observed, level=Level.UNKNOWN)
     for state in ctx.observation.servers:
-        has_other_ca = ca_digest and state.bootstrap_digests.get(SERVER_CA_PATH, ca_digest) != ca_digest
+        has_other_ca = (
+            ca_digest and state.bootstrap_digests.get(SERVER_CA_PATH, ca_digest) != ca_digest
+        )
         if state.uid != uid and (state.uid or has_other_ca):
             yield Finding(
                 f"has another {'UID of kube-system' if state.uid else 'CA'} than the snapshot",

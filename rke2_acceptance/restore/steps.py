@@ -133,7 +133,9 @@ def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Dec
         case Action(title, commands, note):
             ctx.conclude(f"{title}.")
             ctx.show("note", filter(None, [note]))
-            ctx.facts[COMMANDS] = ctx.run.formatter.format_steps(commands, ctx.attempt, ctx.observation)
+            ctx.facts[COMMANDS] = ctx.run.formatter.format_steps(
+                commands, ctx.attempt, ctx.observation
+            )
             ctx.show("next", [ctx.run.format_command(ctx.request.step)])
     return decision
 

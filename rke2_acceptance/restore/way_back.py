@@ -32,7 +32,9 @@ def _list_decisions(attempt: Attempt, observation: Observation) -> Iterator[Deci
     """Yield the decision for each step of the way back, or None if that step is done."""
     yield build_stop(conditions.check_nodes_accounted_for(observation))
     involved = observation.list_marked(attempt.id, "record")
-    yield from (Wait(f"the command on {state.name} has ended") for state in involved if state.is_busy)
+    yield from (
+        Wait(f"the command on {state.name} has ended") for state in involved if state.is_busy
+    )
     yield build_stop(_check_way_back_exists(attempt, observation))
     # A reset that was printed earlier can still be run. Nothing is started until it is ruled out.
     deciding = [state for state in involved if state.name == attempt.server] or involved

@@ -38,15 +38,22 @@ BELOW = {
     "network": [COMPONENTS[-1], "applylog"],
     "backup": [COMPONENTS[-1], "applylog"],
     "rolls.checks": ["health", "backup", "network"],
-    "session": ["rolls.checks", "discovery", "monitoring", "compat"],
+    "restore": ["rolls.checks"],
+    "session": ["restore", "discovery", "monitoring", "compat"],
     "api": ["session"],
     "cli": ["session", "lab"],
     "lab": ["rolls"],
     "machines": ["inventory"],
     "fixtures": ["session", "compat.adapters"],
-    "tests": ["rolls.checks"],
+    "tests": ["restore"],
 }
-DECLARES_GATES = {"api", "session.marks", "session.rolls", "session.run"}
+DECLARES_GATES = {
+    "api",
+    "session.marks",
+    "session.restore.procedure",
+    "session.rolls",
+    "session.run",
+}
 TOUCHES_PYTEST = ("session", "fixtures", "lab.plugin", "tests")
 # testinfra itself is a pytest plugin, so it is always imported; its backends are not.
 HEAVY = {

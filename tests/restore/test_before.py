@@ -25,7 +25,9 @@ def test_nodes(restore: RestoreContext) -> None:
     restore.require(conditions.check_nodes_accounted_for(restore.observation))
 
 
-@gate("rancher", stop="Rancher must restore the clusters that it provisions.", depends_on=NEEDS_NODES)
+@gate(
+    "rancher", stop="Rancher must restore the clusters that it provisions.", depends_on=NEEDS_NODES
+)
 def test_rancher(restore: RestoreContext) -> None:
     """Rancher has not provisioned the cluster."""
     restore.require(before.check_not_provisioned_by_rancher)
@@ -44,27 +46,47 @@ def test_snapshot(restore: RestoreContext) -> None:
     restore.require_unless_accepted(restore.run.verification.findings)
 
 
-@gate("copy", stop="The reset may damage every copy on a server.", depends_on=NEEDS_SNAPSHOT, acceptable=True)
+@gate(
+    "copy",
+    stop="The reset may damage every copy on a server.",
+    depends_on=NEEDS_SNAPSHOT,
+    acceptable=True,
+)
 def test_copy(restore: RestoreContext) -> None:
     """A copy off all servers has the same digest (P2 and P3)."""
     restore.require(snapshot.check_workstation_keeps_copies)
     restore.require_unless_accepted(snapshot.check_copies_match)
 
 
-@gate("identity", stop="The restore would replace one cluster with another.", depends_on=NEEDS_SNAPSHOT, acceptable=True)
+@gate(
+    "identity",
+    stop="The restore would replace one cluster with another.",
+    depends_on=NEEDS_SNAPSHOT,
+    acceptable=True,
+)
 def test_identity(restore: RestoreContext) -> None:
     """The snapshot is this cluster's."""
     restore.require(snapshot.check_snapshot_of_this_cluster)
     restore.require_unless_accepted(snapshot.check_servers_of_this_cluster)
 
 
-@gate("inventory", stop="The restore stops only the nodes that it knows.", depends_on=["restore.before.identity"], acceptable=True)
+@gate(
+    "inventory",
+    stop="The restore stops only the nodes that it knows.",
+    depends_on=["restore.before.identity"],
+    acceptable=True,
+)
 def test_inventory(restore: RestoreContext) -> None:
     """The inventory has every etcd member and every Node."""
     restore.require_unless_accepted(before.check_inventory_has_all_members)
 
 
-@gate("version", stop="RKE2 may not start on the restored data.", depends_on=NEEDS_SNAPSHOT, acceptable=True)
+@gate(
+    "version",
+    stop="RKE2 may not start on the restored data.",
+    depends_on=NEEDS_SNAPSHOT,
+    acceptable=True,
+)
 def test_version(restore: RestoreContext) -> None:
     """The version of RKE2 fits the snapshot."""
     restore.require(before.check_version_can_restore)
@@ -85,19 +107,31 @@ def test_setup(restore: RestoreContext) -> None:
     restore.require(restore.for_each_node(nodes, before.check_steps_can_run))
 
 
-@gate("quorum", stop="Try to bring a majority of the servers back first.", depends_on=NEEDS_SNAPSHOT, acceptable=True)
+@gate(
+    "quorum",
+    stop="Try to bring a majority of the servers back first.",
+    depends_on=NEEDS_SNAPSHOT,
+    acceptable=True,
+)
 def test_quorum(restore: RestoreContext) -> None:
     """All etcd members are started, and the API is ready (P1)."""
     restore.require_unless_accepted(before.check_quorum_and_api)
 
 
-@gate("loss", stop="Nobody can weigh a loss that is not known.", depends_on=["restore.before.identity"], acceptable=True)
+@gate(
+    "loss",
+    stop="Nobody can weigh a loss that is not known.",
+    depends_on=["restore.before.identity"],
+    acceptable=True,
+)
 def test_loss(restore: RestoreContext) -> None:
     """What the restore will lose is known."""
     restore.require_unless_accepted(snapshot.check_losses_known)
 
 
-@gate("attempt", stop="Two restores at once give two clusters.", depends_on=["restore.before.version"])
+@gate(
+    "attempt", stop="Two restores at once give two clusters.", depends_on=["restore.before.version"]
+)
 def test_attempt(restore: RestoreContext) -> None:
     """No other restore is unfinished."""
     restore.require(before.check_attempt_is_only_one)

@@ -16,11 +16,11 @@ from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.describe import Attestation
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import GateRecord, LogLine, parse_name_set
+from rke2_acceptance.applylog.restore import RESTORE_ID
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.gates import Gate
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_first_names
-from rke2_acceptance.applylog.restore import RESTORE_ID
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure import procedure
 from rke2_acceptance.procedure.gate import Step
@@ -272,7 +272,9 @@ class StatusEvaluator:
             restore_line := self._historical.manual_restore_line
         ):
             if RESTORE_ID in restore_line.fields:
-                return f"does not count: older than the restore of {_format_line_time(restore_line)}"
+                return (
+                    f"does not count: older than the restore of {_format_line_time(restore_line)}"
+                )
             return (
                 f"does not count: etcd was restored by hand (detected "
                 f"{_format_line_time(restore_line)})"

@@ -403,7 +403,7 @@ def get_join_secret(world: World) -> str:
 
 def _get_server_token(world: World) -> str:
     """Return the simulated RKE2 server token in its full `K10...` format."""
-    authority = world.seed.derive_hex("token ca", digits=64)
+    authority = hashlib.sha256(world.pki.server_ca.certificate).hexdigest()
     return f"K10{authority}::server:{get_join_secret(world)}"
 
 

@@ -13,7 +13,10 @@ RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
         "help": "also go back to the snapshot's version; by default, undo the latest upgrade",
     },
     "--installer": {"metavar": "FILE", "help": "the script that installs RKE2 in a rollback"},
-    "--save-to": {"metavar": "DIR", "help": "where to save the present state (default: by the snapshot)"},
+    "--save-to": {
+        "metavar": "DIR",
+        "help": "where to save the present state (default: by the snapshot)",
+    },
     "--off": {
         "action": "append",
         "metavar": "'NODE: reason'",

@@ -88,11 +88,11 @@ def _prepare_step(session: pytest.Session) -> None:
         session.items.append(item)
     config.stash[SELECTED_ITEMS] = list(session.items)
     config.hook.rke2_restore_step_starting(
-            config=config,
-            directory=workspace.path,
-            snapshot=config.stash[_REQUEST].snapshot if step == "before" else None,
-            is_new=step == "before" and (attempt.is_over or not attempt.id),
-        )
+        config=config,
+        directory=workspace.path,
+        snapshot=config.stash[_REQUEST].snapshot if step == "before" else None,
+        is_new=step == "before" and (attempt.is_over or not attempt.id),
+    )
 
 
 def _get_workspace(config: pytest.Config) -> Workspace:
@@ -141,7 +141,9 @@ def _list_target_options(config: pytest.Config, run: Run) -> list[str]:
         return [*options, *(f"--scenario={name}" for name in config.option.scenario)]
     if run.cluster.discovered and config.stash[_REQUEST].step == "before":
         path = _write_inventory(verify_nodes(run.cluster, run.client)[0], _get_workspace(config))
-        kept = [word for word in options if not word.startswith(("--ssh=", "--sudo-password-hosts"))]
+        kept = [
+            word for word in options if not word.startswith(("--ssh=", "--sudo-password-hosts"))
+        ]
         return [f"--inventory={path}", *kept]
     return options
 

@@ -120,7 +120,9 @@ def _require_complete(request: RestoreRequest, cluster: Cluster) -> None:
             "name the snapshot with --snapshot=FILE. The newest one may already have the damage."
         )
     if request.server not in servers:
-        raise pytest.UsageError(f"--server must name the server to restore on: {', '.join(servers)}")
+        raise pytest.UsageError(
+            f"--server must name the server to restore on: {', '.join(servers)}"
+        )
     if request.token_file is None:
         raise pytest.UsageError("name the token of the snapshot's time with --token-file=PATH")
     if (request.version or request.installer) and not request.is_rollback:

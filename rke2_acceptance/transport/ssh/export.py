@@ -39,7 +39,9 @@ def format_ssh_config(transport: BastionTransport, hosts: Iterable[str]) -> str:
         # The suite cannot reach such a host either, and prints no command for it.
         with suppress(TransportError):
             add_host(host, transport.get_host(host).connector)
-    blocks.append("Host *\n  StrictHostKeyChecking yes\n  UpdateHostKeys no\n  ServerAliveInterval 15")
+    blocks.append(
+        "Host *\n  StrictHostKeyChecking yes\n  UpdateHostKeys no\n  ServerAliveInterval 15"
+    )
     return "\n\n".join(blocks) + "\n"
 
 

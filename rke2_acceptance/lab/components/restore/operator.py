@@ -108,6 +108,8 @@ async def _provide_files(world: World, message: dict[str, Any]) -> None:
     for host in world.control_planes:
         for name in host.files.list_directory(host.snapshots_dir):
             if name == wanted or name.startswith(NAME_BY_STEP["before"]):
-                _write_private_file(directory / name, host.files.read(f"{host.snapshots_dir}/{name}"))
+                _write_private_file(
+                    directory / name, host.files.read(f"{host.snapshots_dir}/{name}")
+                )
     if wanted == "rehearsal" and not (directory / wanted).exists():
         _write_private_file(directory / wanted, build_snapshot(world, world.etcd[0]))

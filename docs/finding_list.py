@@ -17,10 +17,11 @@ Look up the code of a card here, or run `rke2-acceptance explain H11.memory`.
 
 
 def render() -> str:
-    """Return the page, with a section for each health check and one for the network test."""
+    """Return the page, with a section for each health check and each other kind of run."""
     sections = {f"{check.id} {check.name}": list_codes(check.id) for check in CHECKS}
     sections["Any health check"] = [code for code in load_catalog() if "." not in code]
     sections["The network test"] = list_codes("network")
+    sections["The verification of a backup"] = list_codes("backup")
     return _PAGE_HEADER + "".join(
         f"\n## {title}\n" + "".join(map(_format_entry, codes)) for title, codes in sections.items()
     )

@@ -34,6 +34,7 @@ from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.run_kinds import RUN_KINDS
 from rke2_acceptance.inventory.text import quote_argument, suggest_names
 from rke2_acceptance.procedure.procedure import explain_missing_parts
 from rke2_acceptance.rolls.events import RollKind
@@ -169,7 +170,7 @@ def _list_explainable() -> list[str]:
         *_list_gate_ids(),
         NETWORK_CHECK,
         *(code for check in CHECKS for code in check.codes),
-        *list_codes(NETWORK_CHECK),
+        *(code for run_kind in RUN_KINDS for code in list_codes(run_kind.name)),
     ]
 
 
@@ -253,8 +254,9 @@ def _describe(word: str, cluster: Cluster | None) -> str:
         return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate, graph))
     prefix, _, kind = word.lower().partition(".")
     check = find_check(prefix)
-    if check or prefix == NETWORK_CHECK:
-        return _format_finding(check, kind, cluster) if kind else _format_check(check, cluster)
+    if check or prefix == NETWORK_CHECK or (kind and list_codes(prefix)):
+        check_id = check.id if check else prefix
+        return _format_finding(check_id, kind, cluster) if kind else _format_check(check, cluster)
     if phase := find_phase(word):
         listing = "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
         return "\n\n".join([listing, *_format_rollbacks(phase, graph)])
@@ -276,9 +278,8 @@ def _format_check(check: Check | None, cluster: Cluster | None) -> str:
     return _format_rows(f"{NETWORK_CHECK}: {_NETWORK_TITLE}", _describe_network())
 
 
-def _format_finding(check: Check | None, kind: str, cluster: Cluster | None) -> str:
-    """Return the description of a finding of a health check, or else of the network test."""
-    check_id = check.id if check else NETWORK_CHECK
+def _format_finding(check_id: str, kind: str, cluster: Cluster | None) -> str:
+    """Return the description of a finding of a health check, or of another kind of run."""
     code = f"{check_id}.{kind}"
     entry = find_entry(code)
     if entry is None:
@@ -286,7 +287,13 @@ def _format_finding(check: Check | None, kind: str, cluster: Cluster | None) -> 
             f"there is no finding with the code {quote_argument(code)}. "
             f"The codes of {check_id} are {', '.join(list_codes(check_id))}."
         )
-    command = f"health {check.name}" if check else NETWORK_CHECK
+    if check := find_check(check_id):
+        command = f"health {check.name}"
+        source = f"the check {check.name}"
+    else:
+        run_kind = next(run_kind for run_kind in RUN_KINDS if run_kind.owns(code))
+        command = run_kind.get_marker(code).replace("_", " ")
+        source = run_kind.title
     is_waivable = check is not None and code in check.codes
     waiver_help = (
         "To accept it as a warning, add these lines to the inventory, which `init` writes. Put in "
@@ -301,7 +308,6 @@ def _format_finding(check: Check | None, kind: str, cluster: Cluster | None) -> 
         ("re-run", f"{COMMAND_NAME} {command}"),
         ("waiver", waiver_help if is_waivable else "This finding cannot be waived."),
     ]
-    source = f"the check {check.name}" if check else "the network test"
     text = _format_rows(f"{code}: a finding of {source}", rows)
     return f"{text}\n\n{_format_waiver(code)}" if is_waivable else text
 

@@ -1,5 +1,6 @@
 """Installs each machine's files: the base system, keepalived, RKE2 and their configuration."""
 
+import hashlib
 import posixpath
 from base64 import b64encode
 from collections.abc import Callable, Sequence

@@ -36,6 +36,8 @@ _NODE_FAILURE_CODES: Final = frozenset(
         *("H34.unreachable", "H35.down", "H35.not-ready"),
     }
 )
+_HANG_CODES: Final = frozenset({"H10.unresponsive", "H13.runtime"})
+"""A program that hangs logs nothing, and the errors of the other programs are only its effects."""
 _WAIT_INTERVAL_SECONDS: Final = 30.0
 
 
@@ -46,6 +48,7 @@ class Examiner:
     run: RunState
     clock: Clock = time.monotonic
     _health_results: dict[str, Explanation] = field(default_factory=dict)
+    _hanging_nodes: set[str] = field(default_factory=set)
     _waiting_gate: GateAttempt | None = None
     _due_at: float = 0.0
     _announced: set[tuple[str, str]] = field(default_factory=set)
@@ -99,6 +102,8 @@ class Examiner:
         for finding in findings:
             for name in self._list_failed_nodes(finding):
                 ids_by_node.setdefault(name, []).append(finding.id)
+                if finding.code in _HANG_CODES:
+                    self._hanging_nodes.add(name)
         if cluster.is_partial and any(finding.check == "H13" for finding in findings):
             # Nothing tells whether a lone agent is Ready, so it is examined even if its unit runs.
             for agent in cluster.workers:
@@ -122,7 +127,7 @@ class Examiner:
         return [
             msgspec.structs.replace(results[name], findings=tuple(ids))
             for name, ids in ids_by_node.items()
-            if name in results
+            if name in results and (results[name].is_conclusive or name not in self._hanging_nodes)
         ]
 
     def _list_failed_nodes(self, finding: Finding) -> Sequence[str]:

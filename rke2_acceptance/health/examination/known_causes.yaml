@@ -12,6 +12,7 @@ harmless:
   - 'unable to verify (password|hash) for node|proxy error: write failed'
   - 'pod="(?!kube-system/|calico-system/)|,namespace:(?!kube-system|calico-system)'
   - '^"?pullimage (?!.*(rancher|pause))|certificate \S+ will expire|sending 5\d\d response'
+  - '^cleanup warnings|shim disconnected|secret-encrypt error id'
   - 'mountvolume|unmountvolume|orphaned pod|probe failed|execsync|nameserver limits'
   - 'openapi|metrics\.k8s\.io|failed to process config|error syncing ''|failed to sync etcd snapshots'
   # Every start prints them.
@@ -58,6 +59,7 @@ waiting:
   - 'failed to publish local member|etcdserver: (request timed out|leader changed|server stopped)'
   - 'handler timeout|post-timeout activity|stats" err=|container stats|from failed (dial|health)'
   - 'timed out waiting for (the condition|read index)|failed to initialize csinode'
+  - 'timeout or abort while|apiserver was unable to write|^"unhandled error".*(deadline|cancel)'
   - 'rpc not supported for learner|learner member which is in sync|object has been modified'
 
 # No wait ends these errors, so a line that has one counts even if it is among those above.

@@ -11,6 +11,8 @@ from rke2_acceptance.health.examination.examine import MAX_NODES, examine_nodes
 from rke2_acceptance.health.examination.explain import NO_CAUSE
 from rke2_acceptance.health.examination.known_causes import Log
 from rke2_acceptance.inventory.finding_catalog import find_entry
+from rke2_acceptance.inventory.verdicts import CheckFailedError
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.session.examining import _NODE_FAILURE_CODES, Examiner
 from rke2_acceptance.session.rolls.procedure import load_procedure
 from selftests.health.harness import fault, reply
@@ -109,6 +111,20 @@ def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
         examiner.clock = lambda seconds=seconds: seconds
         examiner.explain_wait()
         assert sum(BAD_FLAG in notice for notice in notices) == count
+
+
+@pytest.mark.parametrize(
+    ("code", "is_explained"),
+    [("H10.stopped", True), ("H10.unresponsive", False), ("H10.member", False)],
+)
+def test_the_effects_of_a_hang_are_not_quoted(lab, tmp_path, code, is_explained):
+    lab.apply(fault("start-fails", node=SERVER, kube_apiserver="a request failed"))
+    ledger = SimpleNamespace(folder=tmp_path, run="1")
+    run = SimpleNamespace(cluster=lab.cluster, client=lab.client, ledger=ledger)
+    attempt = SimpleNamespace(gate=SimpleNamespace(id="H10", examines_nodes=False), facts={})
+    error = CheckFailedError(Finding("etcd fails", code=code, where=SERVER))
+    Examiner(run).explain_failure(attempt, error)
+    assert ("a request failed" in str(attempt.facts)) is is_explained
 
 
 def test_the_codes_that_are_examined_exist():

@@ -27,20 +27,21 @@ def explain_health_rows(
     main = findings[0]
     ids = {finding.id for finding in findings}
     own_ids = {finding.id for finding in findings if finding.cause == main.cause}
-    # If the node's failure is only an effect, such as of a full disk, the cause is known already.
-    explanations = [
-        explanation
-        for explanation in get_explanations(records)
-        if not own_ids.isdisjoint(explanation.findings)
-        or (explanation.suspect and not ids.isdisjoint(explanation.findings))
+    explanations = [row for row in get_explanations(records) if not ids.isdisjoint(row.findings)]
+    of_main = [row for row in explanations if main.id in row.findings]
+    # The main finding has named the culprits, or a cause such as a full disk. Another node's
+    # explanation then adds something only if that node has a reason of its own.
+    others = [
+        row
+        for row in explanations
+        if row.is_conclusive or not (of_main or own_ids.isdisjoint(row.findings))
     ]
     # The general advice only says where to look for the cause, which has now been done.
-    of_main = [explanation for explanation in explanations if main.id in explanation.findings]
-    if any(explanation.fix for explanation in of_main):
+    if any(row.fix for row in of_main):
         rows = rows | {"fix": list(main.fix)}
-    if of_main and all(explanation.is_conclusive for explanation in of_main):
+    if of_main and all(row.is_conclusive for row in of_main):
         rows = rows | {"diagnose": []}
-    return add_explanations(rows, explanations, main.where)
+    return add_explanations(rows, [*of_main, *others], main.where)
 
 
 def add_explanations(

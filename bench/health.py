@@ -41,7 +41,7 @@ def main() -> int:
     with start_bench_lab(smallest, 0.0, "g") as (lab, relay):
         round_trips = _count_round_trips(lab, relay, options.rounds)
         logs_read, _ = _count_logs_and_rounds(lab, ())
-        _, added_rounds = _count_logs_and_rounds(lab, lab.cluster.control_planes[1:2])
+        examined_logs, added_rounds = _count_logs_and_rounds(lab, lab.cluster.control_planes[1:2])
     rows = [(f"Round trips of the prefetch on {smallest} nodes, once connected", f"{round_trips}")]
     rows.append(("Logs that a healthy run reads", f"{logs_read}"))
     rows.append(("Rounds of requests that the examination of a server adds", f"{added_rounds}"))
@@ -50,6 +50,7 @@ def main() -> int:
         rows.append((f"Duration on {nodes} nodes", f"{seconds:.1f} s"))
     print(format_markdown_table(["Health run", "Result"], rows))
     goals = {
+        "the logs of a failed node are read": examined_logs > 0,
         f"the prefetch of a health run takes at most {_MAX_ROUND_TRIPS} round trips": round_trips
         <= _MAX_ROUND_TRIPS,
         "a healthy run reads no log of RKE2 or of its components": logs_read == 0,
@@ -62,11 +63,15 @@ def main() -> int:
 def _count_logs_and_rounds(lab: BenchLab, failed: Sequence[Node]) -> tuple[int, int]:
     """Break these nodes, and return the logs that health reads and the examination's rounds."""
     assert lab.control is not None
+    assert lab.cluster.bastion is not None
     scenario = lab.folder / "failed-nodes.yaml"
     faults = [{"start-fails": node.name} for node in failed]
     scenario.write_text(json.dumps({"name": "failed nodes", "faults": faults}), "utf-8")
-    lab.control({"scenario": str(scenario)})
     cluster = lab.cluster
+    # The lab writes its own port into this file again, in place of the relay's.
+    known_hosts = lab.cluster.bastion.known_hosts.read_bytes()
+    lab.control({"scenario": str(scenario)})
+    lab.cluster.bastion.known_hosts.write_bytes(known_hosts)
     client = RemoteClient(cluster, BastionTransport(cluster))
     prefetch(client, list_run_checks(cluster, [check.id for check in CHECKS]), include_secrets=True)
     with patch.object(client, "_send_in_parallel", wraps=client._send_in_parallel) as send:

@@ -66,7 +66,8 @@ def explain_node(node: Node, evidence: Evidence) -> Explanation:
         *unread,
     ]
     if all(line.strength is Strength.EFFECT for line in lines):
-        examined.append(_describe_stop(evidence) or NO_CAUSE)
+        result = f"RKE2 runs, and {NO_CAUSE} of any failure" if state.has_started else NO_CAUSE
+        examined.append(_describe_stop(evidence) or result)
     suspicion = next(_list_suspicions(node, evidence, lines), _Suspicion())
     distances: dict[Log, int] = {}
     for line in lines:

@@ -48,7 +48,7 @@ waiting:
   - 'failed to (test|get) (data store|temporary data store|etcd).*(deadline exceeded|canceled)'
   - 'failed to get (recorded learner|apiserver address|etcd client urls)|datastore is not started'
   - 'remotedialer|failed to connect to proxy|error writing ping|tunnel (server|endpoints|authorizer)'
-  - '^(kubelet|containerd) exited: (exit status \d+|<nil>|signal: terminated)$'
+  - '^\S+ exited: (exit status \d+|<nil>|signal: terminated)$'
   - '^rejected connection|server is not ready$|not an metav1\.status|use of closed network conn'
   - 'nodes? "[^"]*" not found|have not yet been read|update node status exceeds retry count'
   - 'network plugin returns error|cni plugin not initialized|no network config found'
@@ -276,7 +276,7 @@ causes:
     match: ['^(?!.*webhook).*certificate has expired']
     meaning: a certificate has expired, or the host's clock is wrong
     diagnose: date -u
-    repair: Check the clock, and restart RKE2 where the certificate is. If that does not renew the one on port 9345, delete the Secret rke2-serving, move server/tls/dynamic-cert.json aside, and restart again. Leave the CA files alone.
+    repair: Check the clock, and restart RKE2 where the certificate is. For port 9345, also remove the Secret rke2-serving and dynamic-cert.json. Keep the CA files.
     source: rancher/rke2#8379
   certificate-name:
     match: ['ca cert validation failed.*certificate is (valid for|not valid for)']

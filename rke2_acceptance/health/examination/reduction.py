@@ -50,7 +50,8 @@ _FAILURE_WORD: Final = re.compile(
 )
 _BARE_TIMEOUT: Final = re.compile(r"(?!.*(://|member)).*deadline exceeded")
 _VARIABLE_PART: Final = re.compile(r"\b[0-9a-f]{8,}\b|\d+")
-_IDENTIFIER: Final = re.compile(r"[0-9a-f]{24,}")
+_IDENTIFIER: Final = re.compile(r'[0-9a-f]{24,}|(?<=\w\?)[\w-]+=[^\s"]+')
+"""Matches a digest, or the query of a URL, which may be signed."""
 _ESCAPED_QUOTE: Final = re.compile(r'(?<!\\)\\++"')
 
 

@@ -32,6 +32,8 @@ def start_unit(world: World, host: Host, name: str) -> None:
         host.processes |= servers.UNIT_PROCESSES | servers.get_static_pod_processes(host)
     elif name == AGENT_UNIT:
         host.processes |= servers.AGENT_PROCESSES
+    if name == layers.get_rke2_unit(host) and host.name in world.faults.stalled_starts:
+        world.faults.stalled_starts[host.name]()
     world.timeline.notify_watchers()
 
 

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import KubeObject, has_labels
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 
 class SnapshotSaveOutcome(StrEnum):
@@ -86,6 +90,8 @@ class InjectedFaults:
     stop_seconds: dict[str, float] = field(default_factory=dict)
     # Nodes whose rke2-server never becomes active again.
     start_failure_nodes: set[str] = field(default_factory=set)
+    # For each node on which RKE2 never becomes ready, what happens instead when it is started.
+    stalled_starts: dict[str, Callable[[], None]] = field(default_factory=dict)
     # The outcome of rejoining the cluster, by node name.
     rejoin_outcomes: dict[str, RejoinOutcome] = field(default_factory=dict)
     # Hosts where one byte of a copied snapshot is corrupted.

@@ -13,6 +13,7 @@ from rke2_acceptance.health.examination.known_causes import Log
 from rke2_acceptance.inventory.finding_catalog import find_entry
 from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.session.examining import _NODE_FAILURE_CODES, Examiner
 from rke2_acceptance.session.rolls.procedure import load_procedure
 from selftests.health.harness import fault, reply
@@ -52,6 +53,20 @@ def test_without_evidence_nothing_is_suspected_after_at_most_four_rounds(lab):
         explanation = examine(lab, fault("start-fails", node=SERVER))
     assert (explanation.examined, explanation.suspect) == ((NO_CAUSE,), "")
     assert send.call_count <= 4
+
+
+@pytest.mark.parametrize(("name", "unit"), [(SERVER, "rke2-server"), ("agent-2", "rke2-agent")])
+def test_the_labs_fault_survives_a_restart(lab, name, unit):
+    lab.apply(fault("start-fails", node=name, journal=BAD_FLAG))
+    lab.client.send([HostCommand(name, f"sudo -n systemctl restart --no-block {unit}", 60)])
+
+    async def wait_for_second_start(world):
+        while sum(entry.message == BAD_FLAG for entry in world.hosts[name].journal) < 2:
+            await world.timeline.sleep(0.05)
+
+    lab.apply(wait_for_second_start)
+    (explanation,) = examine_nodes(lab.cluster, lab.client, [lab.cluster.node(name)])
+    assert explanation.logged == (f"journal: {BAD_FLAG}",)
 
 
 def test_a_clean_stop_is_reported_as_that(lab):

@@ -73,6 +73,7 @@ def start_rke2_agent(world: World, host: Host) -> asyncio.Task[int]:
 
     async def start() -> int:
         await _replace_runtime(world, host)
+        await _stall_if_failing(world, host)
         host.processes |= AGENT_PROCESSES
         await world.timeline.sleep(world.delays.server_ready)
         layers.run_new_pods(world, host, world.now(host))
@@ -99,6 +100,13 @@ async def _replace_runtime(world: World, host: Host) -> None:
     delay = world.delays.runtime_extraction + seconds.get(host.name, seconds.get("", 0.0))
     await world.timeline.sleep(delay)
     layers.extract_runtime(world, host)
+
+
+async def _stall_if_failing(world: World, host: Host) -> None:
+    """Never return if the host has the fault `start-fails`."""
+    if stall := world.faults.stalled_starts.get(host.name):
+        stall()
+        await world.timeline.sleep(math.inf)
 
 
 def cancel_start(host: Host) -> None:
@@ -147,6 +155,7 @@ async def _start_once(world: World, host: Host) -> bool:
     log("info", f"Starting rke2 {host.rke2.process} (c4f306e6)")
     if needs_new_pods := layers.needs_new_pods(host):
         await _replace_runtime(world, host)
+    await _stall_if_failing(world, host)
     await timeline.sleep(delays.supervisor_start)
     has_etcd = host.machine.has_etcd
     if has_etcd and membership.read_database(host) is None:

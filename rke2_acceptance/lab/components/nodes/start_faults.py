@@ -3,6 +3,7 @@
 import re
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 
 from rke2_acceptance.lab.components.nodes import layers, servers
 from rke2_acceptance.lab.components.nodes.faults import inject_node_ready_status
@@ -24,22 +25,32 @@ def inject_start_failure(
     etcd: str = "",
     kube_apiserver: str = "",
 ) -> None:
-    """Leave RKE2's unit activating and its programs down, and write the logs up to now."""
+    """Let the present start of RKE2 stall, and every later one."""
     host = require_host(world, node)
-    name = layers.get_rke2_unit(host)
-    if name not in host.units:
+    if layers.get_rke2_unit(host) not in host.units:
         return
-    world.faults.start_failure_nodes.add(host.name)
+    files = {"logs/kubelet.log": kubelet, "containerd/containerd.log": containerd}
+    pods = {"etcd": etcd, "kube-apiserver": kube_apiserver}
+    stall = partial(_stall_start, world, host, journal, files, pods)
+    world.faults.stalled_starts[host.name] = stall
+    stall()
+
+
+def _stall_start(
+    world: World, host: Host, journal: str, files: dict[str, str], pods: dict[str, str]
+) -> None:
+    """Leave RKE2's unit activating and its programs down, and write the logs up to now."""
+    name = layers.get_rke2_unit(host)
     unit = host.units[name] = replace(host.units[name], active="activating", sub="start")
     host.processes -= servers.UNIT_PROCESSES | servers.STATIC_POD_PROCESSES
-    inject_node_ready_status(world, node)
+    inject_node_ready_status(world, host.name)
     now = world.now(host)
     for at, line in _date_lines(f"Starting {name} - {unit.description}...\n{journal}", now):
         program, pid = ("systemd", 1) if _SYSTEMD_MESSAGE.match(line) else ("rke2", unit.pid)
         host.journal.append(JournalEntry(at, name, program, pid, line))
-    _write_log(host, f"{host.data_dir}/agent/logs/kubelet.log", kubelet, now)
-    _write_log(host, f"{host.data_dir}/agent/containerd/containerd.log", containerd, now)
-    for container, text in (("etcd", etcd), ("kube-apiserver", kube_apiserver)):
+    for path, text in files.items():
+        _write_log(host, f"{host.data_dir}/agent/{path}", text, now)
+    for container, text in pods.items():
         uid = world.seed.derive_hex("failing pod", container, host.name, digits=32)
         path = f"/var/log/pods/kube-system_{container}-{host.name}_{uid}/{container}/1.log"
         lines = [f"{at:%FT%T.%f}000Z stderr F {line}\n" for at, line in _date_lines(text, now)]

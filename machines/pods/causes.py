@@ -73,7 +73,7 @@ EXPECTED_CARDS: Final = {
         evidence="(?i)no route to host|timed out|100% packet loss",
     ),
 }
-QUICK_FAULTS: Final = ("addresses-exhausted", "kubelet-bad-flag")
+QUICK_FAULTS: Final = ("webhook-port-closed", "kubelet-bad-flag")
 """The two faults that CI has time for."""
 
 

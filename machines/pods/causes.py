@@ -58,7 +58,7 @@ EXPECTED_CARDS: Final = {
         evidence="2379: bind: address already in use|:2379 .*python3",
     ),
     "etcd-database-damaged": ExpectedCard(
-        "health", _SERVER, cause="database.* (damaged|corrupt)", evidence="panic"
+        "health", _SERVER, cause="database.* (damaged|corrupt)", evidence="panic: "
     ),
     "apiserver-bad-flag": ExpectedCard(
         "health",

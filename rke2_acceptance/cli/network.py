@@ -28,7 +28,9 @@ _TARGET_OPTIONS: Final = ("--ssh", "--ssh-config", "--inventory", "--lab", "--re
 
 def describe(_step: str | None) -> Help:
     """Return the help of the command."""
-    options = select_options(*_TARGET_OPTIONS, *SUDO_OPTIONS, *list_shared_options("network"))
+    options = select_options(
+        *_TARGET_OPTIONS, "--network-image", *SUDO_OPTIONS, *list_shared_options("network")
+    )
     options["--print-schema"] = {"action": "store_true", "help": "print the JSON Schema"}
     return Help("network [OPTIONS]", _DESCRIPTION, options)
 

@@ -372,7 +372,7 @@ def _describe_unusable_image(cluster: Cluster, probe: Probe, reason: str) -> Fin
             f"against the pod's own loopback address: {reason}",
             f"image {pods.get_image(cluster)}",
         ],
-        hint=Fix("name busybox 1.35 or later in the inventory's `images:` under the key `network`"),
+        hint=Fix("choose busybox 1.35 or later with --network-image=IMAGE or `images.network`"),
     )
 
 

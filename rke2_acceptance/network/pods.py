@@ -252,7 +252,7 @@ def describe_untested_pod(
     reason = Finding(explain_pod_state(pod, get_image(sandbox.cluster)))
     hint = reason.hint or Diagnose(f"kubectl describe node {node}")
     if isinstance(hint, Fix):
-        hint = Fix(f"{hint} under the key `network`")
+        hint = Fix(f"{hint} under the key `network` or with --network-image=IMAGE")
     state = f" ({excerpt(pod.reason)})" if pod and pod.reason else ""
     return Finding(
         f"{node} was not tested, because its test pod {problem}{state}",

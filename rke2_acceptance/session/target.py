@@ -107,7 +107,10 @@ def activate_suite(config: pytest.Config) -> None:
         from rke2_acceptance.session.connect import configure_sudo_password
 
         configure_sudo_password(config)
+    images = _read_image_option(config)
     cluster = load_cluster(config)
+    if cluster and images:
+        config.stash[CLUSTER] = replace(cluster, images={**cluster.images, **images})
     if cluster and not (
         invocation.is_listing_only(config)
         or config.option.plan
@@ -115,6 +118,19 @@ def activate_suite(config: pytest.Config) -> None:
     ):
         os.umask(0o077)
         _configure_report(config, cluster.name)
+
+
+def _read_image_option(config: pytest.Config) -> dict[str, str]:
+    """Return the entry of the inventory's `images` that `--network-image` replaces, if given."""
+    if (image := config.option.network_image) is None:
+        return {}
+    from rke2_acceptance.inventory.values import REFERENCE_PATTERN
+
+    if not re.fullmatch(REFERENCE_PATTERN, image) or "://" in image:
+        raise pytest.UsageError(
+            "--network-image: expected the name of an image, such as registry.example/busybox:1.36"
+        )
+    return {"network": image}
 
 
 def _configure_report(config: pytest.Config, cluster_name: str) -> None:

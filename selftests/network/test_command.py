@@ -82,3 +82,19 @@ def test_the_next_run_removes_what_a_killed_run_has_left(tmp_path):
         result = runners.run(*NETWORK, kill=Kill("network", 19, "SIGINT"))
         assert result.status == 2, result.text
         assert list_runs_with_namespaces(lab) == []
+
+
+@pytest.mark.thorough
+def test_the_image_can_be_chosen_without_an_inventory(tmp_path):
+    option = "--network-image=registry.example/missing:1"
+    result = suite("--lab", "--ssh=rke-cp01", f"--reports={tmp_path}", option, *NETWORK)
+    assert result.status == 1, result.text
+    assert "`registry.example/missing:1`" in result.screen
+    assert re.search(rf"(?m)^  re-run .*{option}", result.screen)
+
+
+@pytest.mark.thorough
+def test_an_invalid_image_is_refused():
+    result = suite(f"--inventory={WETOPI}", "--plan", "--network-image=two words", *NETWORK)
+    assert result.status == 4
+    assert "--network-image: expected the name of an image" in result.text

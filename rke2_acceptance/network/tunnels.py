@@ -16,7 +16,7 @@ from rke2_acceptance.network.evidence import COMPARED_SYMPTOMS, Evidence, get_sa
 from rke2_acceptance.network.hosts import HostNetwork
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from rke2_acceptance.network.iproute import Link, Route
 
@@ -95,6 +95,7 @@ class _Comparison:
 
     def list_faults(self, near: str, far: str) -> Iterator[TunnelFault]:
         """Yield the differences, with causes before their effects."""
+        rules: list[Callable[[_End, _End], Iterator[TunnelFault]]]
         rules = [self._check_device_address, self._check_route]
         if self.explanation.symptom is Symptom.BLOCKED:
             rules = [

@@ -66,6 +66,8 @@ def test_the_only_known_server_names_its_silent_peers(tmp_path):
     changes = reply("*", "2380/members", json.dumps(members)), reply("*", "2381/metrics", series)
     result = run_checks(tmp_path, ["H10"], *changes)["H10"]
     assert result.findings[0].observed.endswith("does not answer on server-3, server-4")
+    (command,) = result.findings[0].diagnose
+    assert "grep -h prober /var/log/pods/kube-system_etcd-" in command
 
 
 def test_an_api_server_that_hangs_fails(lab):

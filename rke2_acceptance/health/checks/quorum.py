@@ -80,7 +80,7 @@ def check_local_etcd(ctx: HealthContext, server: Node) -> Iterator[Finding]:
                 f"etcd on {server.name} is running, but has no leader",
                 "the other members are down, or this one is cut off from them",
             ),
-            diagnose=(_format_peer_connections(server.name),),
+            diagnose=(_format_peer_errors(server.name),),
             fix=(
                 "Start the other etcd servers, and check that they reach each other on port 2380.",
                 _DO_NOT_RESET,
@@ -127,7 +127,7 @@ def _check_through_peers(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             code="H10.unreachable",
             where=node.name,
             urgency=Urgency.NODE_DOWN,
-            diagnose=(_format_peer_connections(reporters[0]),),
+            diagnose=(_format_peer_errors(reporters[0]),),
             cause=node_cause(node.name),
             symptom_of=(causes.ETCD_QUORUM_CAUSE,),
         )
@@ -161,7 +161,7 @@ def _describe_lost_quorum(
         urgency=Urgency.CLUSTER_DOWN,
         expected=f"expected at least {quorum} of {len(servers)} members",
         details=details,
-        diagnose=diagnose or [_format_peer_connections(survivors[0])],
+        diagnose=diagnose or [_format_peer_errors(survivors[0])],
         fix=(f"{fix} {_DO_NOT_RESET}",),
         cause=causes.ETCD_QUORUM_CAUSE,
         suspects=silent,
@@ -170,9 +170,11 @@ def _describe_lost_quorum(
     )
 
 
-def _format_peer_connections(name: str) -> str:
-    """Return the command that shows which of its peers a member is connected to."""
-    return f"on {name}: ss -tn dport = :2380"
+def _format_peer_errors(name: str) -> str:
+    """Return the command that shows which peers a member cannot reach, and why."""
+    # `ss` would mislead, because connections to a host that has vanished stay established.
+    logs = "/var/log/pods/kube-system_etcd-*/etcd/*.log"
+    return f"on {name}: sudo sh -c 'grep -h prober {logs}' | sort | tail -n 4"
 
 
 def _is_api_writing(ctx: HealthContext) -> bool:

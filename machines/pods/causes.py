@@ -70,7 +70,7 @@ EXPECTED_CARDS: Final = {
         "health",
         tuple(machine.name for machine in faults.CUT_OFF_SERVERS),
         cause="quorum",
-        evidence="(?i)no route to host|timed out|100% packet loss",
+        evidence=":2380: (connect: no route to host|i/o timeout)",
     ),
 }
 QUICK_FAULTS: Final = ("webhook-port-closed", "kubelet-bad-flag")

@@ -74,11 +74,17 @@ class RealRuntime:
         yield
 
     def wait_until_replaced(self, component: str) -> None:
-        """Wait until the container of the current manifest has started, and so has a log."""
-        pod = f"kube-system_{component}-{self._config.node_name}_{self._uids[component]}"
+        """Wait until the container of the current manifest has a log, and no older one runs."""
+        uid = self._uids[component]
+        pod = f"kube-system_{component}-{self._config.node_name}_{uid}"
         unit.wait_until(
             lambda: any((LOGS / pod / component).glob("*.log")),
             f"Pod for {component} not synced (pod sandbox not found), retrying",
+        )
+        unit.wait_until(
+            lambda: _has_old_pod_stopped(component, uid),
+            f"Pod for {component} not synced (waiting for termination of old pod sandbox), "
+            "retrying",
         )
         journal.info(f"Pod for {component} is synced")
 
@@ -132,5 +138,19 @@ class RealRuntime:
 
 def _is_cri_ready() -> bool:
     """Return whether containerd serves the CRI. Its socket accepts connections earlier."""
-    argv = [str(DATA / "bin/crictl"), f"--runtime-endpoint=unix://{settings.SOCKET}", "version"]
-    return subprocess.run(argv, capture_output=True, check=False).returncode == 0
+    return _run_crictl("version").returncode == 0
+
+
+def _has_old_pod_stopped(component: str, uid: str) -> bool:
+    """Return whether every running container of the component belongs to the pod with this UID."""
+    result = _run_crictl("ps", f"--name=^{component}$", "--output=json")
+    return result.returncode == 0 and all(
+        container["labels"]["io.kubernetes.pod.uid"] == uid
+        for container in json.loads(result.stdout).get("containers", [])
+    )
+
+
+def _run_crictl(*arguments: str) -> subprocess.CompletedProcess[bytes]:
+    """Run crictl against this node's containerd, and return the result."""
+    argv = [str(DATA / "bin/crictl"), f"--runtime-endpoint=unix://{settings.SOCKET}", *arguments]
+    return subprocess.run(argv, capture_output=True, check=False)

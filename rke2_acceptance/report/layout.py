@@ -7,6 +7,7 @@ import shutil
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.text import shorten
 from rke2_acceptance.queries.findings import get_hint_label
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import CardStatus
@@ -79,11 +80,6 @@ def _split_if_too_long(part: str, max_width: int) -> list[str]:
     return [part] if len(HANGING_INDENT + part) <= max_width else part.split()
 
 
-def truncate_text(text: str, max_width: int) -> str:
-    """Return the text, shortened with an ellipsis if it is wider than `max_width`."""
-    return text if len(text) <= max_width else f"{text[: max(0, max_width - 1)]}…"
-
-
 def format_headline(card: Card) -> list[str]:
     """Return a card's wrapped first line, such as `STOP  B.3  2 nodes hold the VIP`."""
     gap = " " if card.status in {CardStatus.ALL_PASSED, CardStatus.ADOPTED} else "  "
@@ -150,7 +146,7 @@ def format_cards(
         for card in cards[max_cards:]
     ]
     headlines = [
-        truncate_text(line, get_terminal_width()) for line in limit_rows(headlines, _MAX_HEADLINES)
+        shorten(line, get_terminal_width()) for line in limit_rows(headlines, _MAX_HEADLINES)
     ]
     for max_rows in range(_MAX_ROWS, 4 if cards[1:] else 1, -1):
         lines = [line for card in cards[:max_cards] for line in format_card(card, max_rows)]

@@ -13,6 +13,7 @@ from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import LogReader, LogState
 from rke2_acceptance.inventory.installation import UNDISCOVERED_SUFFIX
+from rke2_acceptance.inventory.text import shorten
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.advice import parse_target_options
@@ -78,7 +79,7 @@ def format_overview(logs: Mapping[str, LogState | None]) -> Iterator[str]:
         state, headline = _describe_state(log)
         yield f"{name:<{width}}  {when:<17}  {state}"
         if headline:
-            yield layout.truncate_text(f"  {headline}", layout.get_terminal_width())
+            yield shorten(f"  {headline}", layout.get_terminal_width())
 
 
 def _get_last_time(log: LogState | None) -> str:

@@ -13,8 +13,7 @@ from rke2_acceptance.health.rolls import OpenRoll
 from rke2_acceptance.health.skipped import list_excused_nodes
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.queries.findings import Level
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.prefetch import prefetch
+from rke2_acceptance.queries.prefetch import end_speculation, prefetch
 from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.session.health.waiting import get_wait_budget
 
@@ -96,11 +95,12 @@ def _send_batch(run: Run) -> HealthBatch:
 
 def _find_problem(batch: HealthBatch, *, fails_on_warning: bool) -> Finding | None:
     """Return the most urgent finding with which a built-in check would fail the run."""
+    # Built-in checks judge one moment, and never wait.
     findings = [
         finding
         for _, _, key in batch.run.selected
         if find_check(key)
-        for finding in run_health_check(batch.create_context(key, {}, poll_until))
+        for finding in run_health_check(batch.create_context(key, {}, end_speculation))
         if fails_on_warning or finding.level is not Level.WARN
     ]
     batch.run.client.pop_evidence()

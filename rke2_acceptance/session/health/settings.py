@@ -98,7 +98,7 @@ def require_valid_health_options(config: pytest.Config) -> None:
     if unknown := config.stash.get(UNKNOWN_OPTIONS, None):
         raise pytest.UsageError(explain_unknown_arguments(unknown, ALL_OPTIONS, COMMAND.gates))
     for name, allowed in OPTION_CHOICES.items():
-        if (value := config.getoption(*add_prefixes([name]))) not in {None, *allowed}:
+        if (value := config.getoption(add_prefixes([name])[0])) not in {None, *allowed}:
             raise pytest.UsageError(f"{name}={value}: expected {' or '.join(allowed)}")
     _require_valid_durations(config)
     if option.rke2_prometheus == "":

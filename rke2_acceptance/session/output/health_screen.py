@@ -10,6 +10,7 @@ import pytest
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
+from rke2_acceptance.inventory.text import shorten
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values
@@ -83,8 +84,7 @@ class HealthScreen(Screen):
             lines = [f"  WARN  {card.gate_names}  {card.headline}" for card in warnings]
             visible = layout.limit_rows(lines, _MAX_WARNINGS_WITH_FAILURES)
             self._write(
-                layout.truncate_text(f"  {line.strip()}", layout.get_terminal_width())
-                for line in visible
+                shorten(f"  {line.strip()}", layout.get_terminal_width()) for line in visible
             )
         super().print_summary()
 
@@ -97,7 +97,7 @@ def _format_row(record: GateRecord) -> str:
     if warnings := get_findings(record):
         more = f" (and {len(warnings) - 1} more)" if warnings[1:] else ""
         row = margin + to_single_line(warnings[0].headline)
-        return layout.truncate_text(row, layout.get_terminal_width() - len(more)) + more
+        return shorten(row, layout.get_terminal_width() - len(more)) + more
     readings = [
         values.describe_count(group) or values.format_measurement(group[0])
         for group in values.group_measurements(record)
@@ -105,7 +105,7 @@ def _format_row(record: GateRecord) -> str:
     while readings[1:] and len(margin + ", ".join(readings)) > layout.get_terminal_width():
         readings.pop()
     text = ", ".join(readings) or to_single_line(record.title or "").removesuffix(".")
-    return layout.truncate_text(margin + text, layout.get_terminal_width())
+    return shorten(margin + text, layout.get_terminal_width())
 
 
 def _format_totals(records: Sequence[GateRecord]) -> Iterator[str]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.inventory.limits import format_timeout
-from rke2_acceptance.inventory.text import format_count, format_duration
+from rke2_acceptance.inventory.text import format_count, format_duration, shorten
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import FindingsMessage, split_into_findings
 from rke2_acceptance.queries.polling import MeasuredWait, poll_until
@@ -80,7 +80,7 @@ class WaitDisplay:
         counts = ", ".join(f"{unit}: {count}" for unit, count in first.remaining)
         text = format_finding_headline(first) + (f" ({counts})" if counts else "")
         # Redaction comes first, because it would not recognize a secret that was cut short.
-        text = layout.truncate_text(to_single_line(redact(text)), _MAX_OBSERVATION_LENGTH)
+        text = shorten(to_single_line(redact(text)), _MAX_OBSERVATION_LENGTH)
         self._observation = f"{text}, and {len(findings) - 1} more" if findings[1:] else text
 
     def show(self, elapsed: float, timeout: float) -> None:

@@ -38,7 +38,7 @@ class Cost(NamedTuple):
 def main() -> int:
     """Print the costs, and return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="python -m bench.backup", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3, help="runs to take the fastest of")
+    parser.add_argument("--rounds", type=int, default=2, help="runs to take the fastest of")
     rounds = parser.parse_args().rounds
     etcdutl = build_go_module(ETCD_MODULE) / "etcdutl"
     small = _measure_size(etcdutl, _SMALL, rounds)

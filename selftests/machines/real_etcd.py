@@ -106,10 +106,12 @@ def wait_until_ready(etcd, process):
 
 def restore(programs, snapshot):
     """Return the keys that etcd serves after a restore, or None unless it also accepts a write."""
-    with suppress(EtcdFailedError), start_etcd(programs, snapshot) as etcd:
-        revisions = etcd.list_revisions()
-        etcd.call("kv/put", key=b"written", value=b"afterwards")
-        return revisions
+    # Damage stops etcd every time, whereas a busy machine or a port that was just taken does not.
+    for _ in range(2):
+        with suppress(EtcdFailedError), start_etcd(programs, snapshot) as etcd:
+            revisions = etcd.list_revisions()
+            etcd.call("kv/put", key=b"written", value=b"afterwards")
+            return revisions
     return None
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.backup.saved_token import read_saved_token
 from rke2_acceptance.components.control_plane.outage import (
     Mounts,
     NodeMounts,
@@ -38,12 +39,11 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_unchanged,
 )
 from rke2_acceptance.drills.units import check_no_leftover_units
-from rke2_acceptance.inventory import small_file
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, check_all
 from rke2_acceptance.queries.host.machine import SERVER_DB_DIR, Machines
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
     ParseError,
     Unknown,
@@ -248,18 +248,7 @@ def _hash_token_file(token_path: Path | None) -> str:
     if token_path is None:
         observed = "the inventory names no `controller: node_token` to compare tokens with"
         raise InconclusiveError(Finding(observed, hint=Fix("add the path of the join token there")))
-    build_finding = partial(
-        Finding, where=WORKSTATION, hint="see what gate 0.4 reports about the join token"
-    )
-    try:
-        text = small_file.read_small_file(token_path).data.decode("utf-8").strip()
-    except small_file.UnreadableFileError as error:
-        raise InconclusiveError(build_finding(f"{token_path} {error}")) from None
-    except UnicodeDecodeError:
-        raise InconclusiveError(
-            build_finding(f"{token_path} cannot be read: it is not text")
-        ) from None
-    token = parse_token(text)
+    token = parse_token(read_saved_token(token_path).text)
     return token.password if token else ""
 
 

@@ -138,7 +138,7 @@ def test_unreadable_setup_is_inconclusive():
     assert check_setup("[Service]\n", values={"server": ("x",)})
 
 
-@pytest.mark.parametrize("text", [f"K10abc::server:{SECRET}\n", f"{SECRET}\n", SECRET])
+@pytest.mark.parametrize("text", [f"K10{DIGEST}::server:{SECRET}\n", f"\ufeff{SECRET}\r\n", SECRET])
 def test_the_same_token_in_either_form(tmp_path, text):
     file = tmp_path / "node-token"
     file.write_text(text)
@@ -147,7 +147,7 @@ def test_the_same_token_in_either_form(tmp_path, text):
 
 def test_different_token_fails(tmp_path):
     file = tmp_path / "node-token"
-    file.write_text("K10abc::server:other")
+    file.write_text(f"K10{DIGEST}::server:other")
     setup = ServerSetup(HOST, UNIT_FILE, frozenset(), DIGEST)
     (finding,) = check_token_matches(setup, file)
     assert "differs from the workstation's" in finding

@@ -27,3 +27,9 @@ def command(monkeypatch, tmp_path, capsys):
         return status, "".join(capsys.readouterr()), calls[0] if calls else None
 
     return run
+
+
+@pytest.fixture(autouse=True)
+def _fixed_terminal_width(monkeypatch):
+    """Keep the text independent of the terminal, and of the 80 columns of an xdist worker."""
+    monkeypatch.setenv("COLUMNS", "100")

@@ -38,9 +38,9 @@ def test_only_other_paths_cost_another_round_trip(lab, monkeypatch, changes, exp
     rounds = []
     send = RemoteClient._send_in_parallel
 
-    def count(client, requests):
+    def count(client, requests, **options):
         rounds.append(requests)
-        return send(client, requests)
+        return send(client, requests, **options)
 
     monkeypatch.setattr(RemoteClient, "_send_in_parallel", count)
     results = lab.run_all(["H3"], *changes, batch=True)

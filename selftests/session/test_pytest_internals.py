@@ -11,6 +11,7 @@ from selftests.project.tree import ROOT
 
 IMPORTED_NAMES = {
     "_pytest.config:ConftestImportFailure",
+    "_pytest.config:get_config",
     "_pytest.junitxml:xml_key",
     "_pytest.runner:SetupState",
     "_pytest.runner:runtestprotocol",
@@ -23,6 +24,7 @@ ITEM_ATTRIBUTES = (
     "callspec._idlist",
     "config._inicache",
     "config._parser._opt2dest",
+    "config._parser.optparser._actions",
     "config.pluginmanager._confcutdir",
     "config.trace.root._writer",
     "session._initialpaths",

@@ -12,7 +12,9 @@ _LOGRUS_PATTERN = re.compile(
     r"msg=(?P<message>\"(?:[^\"\\]|\\.)*\"|\S*)(?P<detail>.*)",
     re.DOTALL,
 )
-_LOGRUS_TERMINAL_PATTERN = re.compile(r"(?P<level>[A-Z]{4})\[\d+\] ?(?P<message>.*)", re.DOTALL)
+_LOGRUS_TERMINAL_PATTERN = re.compile(
+    r"(?P<level>[A-Z]{4})\[\d[\dTZ:.+-]*\] ?(?P<message>.*)", re.DOTALL
+)
 _KLOG_PATTERN = re.compile(
     r"(?P<level>[IWEF])\d{4} \d{2}:\d{2}:\d{2}\.\d+\s+\d+ [^\]]{1,200}\] (?P<message>.*)", re.DOTALL
 )

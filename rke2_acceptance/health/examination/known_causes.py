@@ -46,6 +46,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         diagnose: A command that shows more on the node.
         logs: The logs in which the lines have this meaning.
         other_line: A further line that the same log must have.
+        ended_by: A later line which shows that the problem is over.
         when: `fatal` if the program must have exited with the line, or `started` if the line is
             normal until RKE2 has started.
         is_symptom: Whether it often follows from another cause, which is then preferred.
@@ -61,6 +62,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     diagnose: str = ""
     logs: frozenset[Log] = frozenset(Log)
     other_line: Patterns | None = None
+    ended_by: Patterns | None = None
     when: Literal["always", "fatal", "started"] = "always"
     is_symptom: bool = False
     is_logged_once: bool = False
@@ -71,6 +73,7 @@ class KnownLines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of the data file, whose comments describe each part."""
 
     harmless: Patterns
+    accompanying: Patterns
     waiting: Patterns
     lasting: Patterns
     pointers: dict[Log, Patterns]

@@ -5,15 +5,17 @@
 # causes come before general ones. A source is a GitHub issue, or a repository and a file in it.
 # The meanings and repairs are model-written from these sources, and were not tried on RKE2.
 
-# These lines say nothing about this node's failure, whatever error they contain.
+# These lines say nothing about this node's failure, unless the program exits with them.
 harmless:
   # They are about other machines, or about workloads.
   - 'tls handshake error from|sending http\S* \d+ response|unable to authenticate the request'
   - 'unable to verify (password|hash) for node|proxy error: write failed'
-  - 'pod="(?!kube-system/|calico-system/)|,namespace:(?!kube-system|calico-system)'
+  - 'pod="(?!kube-system/|calico-system/)|,namespace:(?!kube-system|calico-system|.*failed to find plugin)'
   - '^"?pullimage (?!.*(rancher|pause))|certificate \S+ will expire|sending 5\d\d response'
   - '^cleanup warnings|shim disconnected|secret-encrypt error id'
   - 'mountvolume|unmountvolume|orphaned pod|probe failed|execsync|nameserver limits'
+  - '^operation for "|no need to create a mirror pod|^copy shim log|partial failure issuing'
+  - '^error while processing event.*no such file|failed to process watch event'
   - 'openapi|metrics\.k8s\.io|failed to process config|error syncing ''|failed to sync etcd snapshots'
   # Every start prints them.
   - '^\+ (?!.*nm-cloud-setup)|^running |^flag |has been deprecated|not running in cis|failed to get unit file state'
@@ -28,10 +30,13 @@ harmless:
   - 'failed to get the info of the filesystem|\.docker/config\.json|not found in tarball'
   - 'failed to set rlimit|failed to get the kubelet''s cgroup|could not construct pre-rendered'
   - 'found stale data, removed|unable to remove old endpoints|failed to reload cni configuration'
+  - 'failed to start \w+ module|snapshotter\S* ?(aufs|btrfs|zfs) (error|in metadata)|active 2562047h'
   # etcd recovers from these, or prints them whenever it is busy.
   - '^repair(ing|ed)|snap file is corrupt|failed to read a snap file|^request stats|^trace\['
   - '^apply request took too long|check file permission|failed to (detect|update) storage'
-  # They only accompany the line that has the cause.
+
+# These lines only accompany the one that has the cause.
+accompanying:
   - '^\[signal sig|^unexpected fault address|^failed to start (rke2|k3s|rancher|lightweight)'
   - 'failed with result ''(?!oom-kill)|process exited, code=exited, status=\d\d?/|service failed\.$'
   - 'entered failed state|start request repeated too quickly|finished without leader elect'
@@ -41,8 +46,9 @@ harmless:
 waiting:
   - '(127\.0\.0\.1|\[::1\]|localhost):\d+: (connect: connection refused|read: connection reset|i/o t)'
   - '(127\.0\.0\.1|\[::1\]|localhost):\d+\S* (eof|net/http|context deadline|unexpected eof)'
+  - 'containerd\.sock: connect: (no such file|connection refused)'
   - '500 internal server error|502 bad gateway|503 service unavailable|: starting"?$'
-  - '(runtime core|apiserver|server) not ready|apiserver disabled|node not ready'
+  - '(runtime core|apiserver|server) not ready|apiserver disabled|node not ready|transport is not ready'
   - '^(pod|container) for \S+ not (synced|found)|waiting for (cri connection|containerd startup)'
   - 'retrying of unary invoker|auto sync endpoints|for learner management|addrconn\.createtransport'
   - 'failed to (test|get) (data store|temporary data store|etcd).*(deadline exceeded|canceled)'
@@ -66,6 +72,10 @@ waiting:
 lasting:
   - 'x509: |bad certificate|does not match any of|unauthorized|provide credentials|permission denied'
   - 'no such host|no route to host|network is unreachable|proxyconnect|unknown service runtime'
+  - 'operation not permitted|input/output error|cannot allocate memory|too many open files'
+  - 'is malformed|corrupted|cacher.*unexpected eof|oci runtime create failed'
+  # Another machine does not answer. RKE2's service range and pod range are left out.
+  - 'dial tcp (?!127\.|\[::1\]|localhost|10\.4[23]\.)\S+ (connect: connection timed out|i/o timeout)'
 
 # These lines of the journal say in which log the cause is, the most definite one first.
 pointers:
@@ -87,12 +97,12 @@ causes:
 
   inotify-limit:
     match: ['inotify.*(too many open files|no space left)', 'watcher.*too many open files']
-    meaning: the host has reached its limit of inotify instances or watches
+    meaning: the host has reached its limit of inotify instances, watches or open files
     repair: Raise fs.inotify.max_user_instances to 8192 and fs.inotify.max_user_watches to 524288 in /etc/sysctl.d, load that file, and restart {unit}.
     source: rancher/rke2-docs:docs/install/requirements.md
     is_logged_once: true
   disk-full:
-    match: ['no space left on device', 'disk quota exceeded', 'not enough space', 'disk is full']
+    match: ['^(?!.*(/sys/fs/cgroup|session key)).*(no space left on device|disk quota exceeded)', 'not enough space', 'disk is full']
     meaning: a file system that {program} writes to has no space or no inodes left
     diagnose: sudo df -h /var/lib/rancher/rke2 /var/log
     repair: Free or add space. Delete nothing in server/db, which holds etcd's data and snapshots.
@@ -117,7 +127,7 @@ causes:
     match: ['address already in use']
     meaning: a port that {program} needs is in use by another process
     diagnose: sudo ss -ltnp
-    repair: Find the process that holds the port, and stop it unless it belongs to RKE2. If it is RKE2's own etcd, leave it running and remove the `etcd-arg` that names the port.
+    repair: Find out what holds the port and whether it is needed, and then move or stop it. If it is RKE2's own etcd, leave it running and remove the `etcd-arg` that names the port.
     source: rancher/rke2#4479
 
   # The operating system
@@ -145,8 +155,8 @@ causes:
     source: kubernetes/kubernetes:pkg/kubelet/apis/config/validation/validation_linux.go
   cgroup-missing:
     match: ['failed to find \w+ cgroup', 'find subsystem mount for required', 'cgroup.*missing controllers']
-    meaning: the kernel does not provide a cgroup controller that the kubelet needs
-    repair: Enable the quoted controller on the kernel's command line, and reboot.
+    meaning: a cgroup controller that the kubelet needs is not available
+    repair: Enable the quoted controller on the kernel's command line, and reboot. In a container, delegate it to the container.
     source: k3s-io/k3s#10755
   swap:
     match: ['running with swap on is not supported']
@@ -175,12 +185,12 @@ causes:
     source: rancher/rke2#5469
   no-default-route:
     match: ['no default routes? found', 'unable to (select an ip from|find) default route']
-    meaning: the host has no default route, from which RKE2 takes the node's address
+    meaning: the host has no usable default route, from which RKE2 takes the node's address
     diagnose: ip route
     repair: Add a default route. Without a gateway, one through a dummy interface is enough.
     source: rancher/rke2-docs:docs/install/airgap.md
   address-not-on-host:
-    match: ['bind: cannot assign requested address', 'failed to validate (secondary)?nodeip']
+    match: ['bind: cannot assign requested address', 'node ip: \S+ not found in the host', 'failed to find interface with specified node ip']
     meaning: '{program} is set to use an address that the host does not have'
     diagnose: ip addr
     repair: Give the host its address back, or correct `node-ip` and `bind-address`. An etcd member has to keep its address.
@@ -202,8 +212,8 @@ causes:
   containerd-damaged:
     match: ['^panic: .*(page|freelist)', 'metadata.*invalid database', 'failed to recover state']
     logs: [containerd]
-    meaning: containerd's own database is damaged
-    repair: Run rke2-killall.sh, which stops all pods of this node, move agent/containerd aside, and start {unit}. It then has to pull or import its images again.
+    meaning: containerd cannot load its own database, which is damaged or inconsistent
+    repair: Make sure that the node can pull or import all of its images again, and that etcd has quorum without it. Then run rke2-killall.sh, which stops all pods of this node, move agent/containerd aside, and start {unit}.
     source: k3s-io/k3s#3814
   selinux:
     match: ['/proc/\S*attr/\w+: (invalid argument|permission denied)']
@@ -212,9 +222,16 @@ causes:
     source: rancher/rke2-docs:docs/security/selinux.md
   overlayfs:
     match: ['snapshotter cannot be enabled', 'does not support d_type', 'failed to mount rootfs.*invalid arg']
-    meaning: the file system of RKE2's data directory does not support overlayfs
+    meaning: containerd cannot mount its snapshots in RKE2's data directory
     repair: Load the module overlay, and keep the data directory on ext4, or on XFS with ftype=1.
     source: k3s-io/k3s#495
+    is_logged_once: true
+  cri-plugin:
+    match: ['failed to create cri service']
+    meaning: containerd runs without its CRI plugin, which has failed for the quoted reason
+    repair: Check `snapshotter`, registries.yaml and containerd's template against that reason, and restart {unit}.
+    source: k3s-io/k3s#7670
+    ended_by: 'start subscribing containerd event'
     is_logged_once: true
   runtime-image:
     match: ['failed to get runtime image']
@@ -222,9 +239,7 @@ causes:
     repair: Check the registry's address, scheme, CA and credentials in registries.yaml, and the host's DNS and proxy. Without a registry, put this version's archive into agent/images.
     source: rancher/rke2:pkg/bootstrap/bootstrap.go
   system-image:
-    match:
-      - 'failed to get sandbox image'
-      - '(failed to pull( and unpack)?|back-off pulling) image "\S*(hardened-(etcd|kubernetes)|pause)'
+    match: ['failed to get sandbox image', '(failed to pull( and unpack)?|back-off pulling) image "\S*(hardened-(etcd|kubernetes)|pause)']
     meaning: an image that the static pods need is not on the host and cannot be pulled
     repair: Check registries.yaml, DNS and the proxy. Without a registry, put this version's archive into agent/images. Then restart {unit}.
     source: rancher/k3os#431
@@ -239,22 +254,22 @@ causes:
   token-of-other-ca:
     match: ['token ca hash does not match']
     meaning: the token belongs to another cluster or CA than the server that the node contacts
-    repair: Check that `server` leads only to this cluster, copy `token` from server/node-token on a running server, and restart {unit}.
+    repair: Check that `server` leads only to this cluster, copy `token` from a running server (server/token for a server, server/agent-token for an agent), and restart {unit}.
     source: rancher/rke2#3214
   token-malformed:
     match: ['invalid token (format|ca hash length)', 'token (must not be empty|is required)', 'failed to normalize (server )?token']
     meaning: the join token is missing or incomplete
-    repair: Copy `token` from server/node-token on a running server, and restart {unit}.
+    repair: Copy `token` from a running server (server/token for a server, server/agent-token for an agent), and restart {unit}.
     source: k3s-io/k3s:pkg/clientaccess/token.go
   server-is-api-port:
     match: ['cacerts"?: (401 )?unauthorized', 'failed to get ca certs: unauthorized']
-    meaning: '`server` leads to the Kubernetes API (6443) instead of the supervisor (9345)'
+    meaning: '`server` leads to something that demands a login, usually the Kubernetes API (6443) instead of the supervisor (9345)'
     repair: Use port 9345 in `server` and behind the load balancer, and restart {unit}.
     source: rancher/rke2#165
   token-rejected:
-    match: ['/v1-(rke2|k3s)/\S+ 401 unauthorized', '(from server|configuration|bootstrap|preparing server).*(not authorized|401:? unauthorized)']
-    meaning: the servers reject the node's token
-    repair: Copy `token` from server/node-token on a running server, and restart {unit}.
+    match: ['/v1-(rke2|k3s)/\S+ 401 unauthorized', '^(?!.*/v2/).*(from server|configuration|bootstrap|preparing server).*(not authorized|401:? unauthorized)']
+    meaning: the server rejects the node's token or client certificate
+    repair: Copy `token` from a running server (server/token for a server, server/agent-token for an agent), and restart {unit}.
     source: k3s-io/k3s:pkg/clientaccess/token.go
   server-url:
     match: ['only https:// urls are supported', 'invalid server url', '--server is required']
@@ -262,7 +277,7 @@ causes:
     repair: Set `server` to the https:// URL of a running server with port 9345, and restart {unit}.
     source: k3s-io/k3s:pkg/clientaccess/token.go
   node-password:
-    match: ['node password rejected', 'unable to verify local node password']
+    match: ['node password rejected', 'unable to verify local node password.*hash does not match']
     meaning: the cluster knows this node name with another password, as after a reinstall or with a duplicate host name
     repair: If another live machine has this name, set a unique `node-name`. Otherwise restore /etc/rancher/node/password, or delete the node's Secret NAME.node-password.rke2 in kube-system.
     source: k3s-io/k3s#6054
@@ -276,11 +291,11 @@ causes:
     match: ['^(?!.*webhook).*certificate has expired']
     meaning: a certificate has expired, or the host's clock is wrong
     diagnose: date -u
-    repair: Check the clock, and restart RKE2 where the certificate is. For port 9345, also remove the Secret rke2-serving and dynamic-cert.json. Keep the CA files.
+    repair: Check the clock first. If the certificate is RKE2's, restart RKE2 where it is, one server at a time. If port 9345 still serves it, remove the Secret rke2-serving and dynamic-cert.json, and restart again. Keep the CA files.
     source: rancher/rke2#8379
   certificate-name:
-    match: ['ca cert validation failed.*certificate is (valid for|not valid for)']
-    meaning: the servers' certificate lacks the name or address in this node's `server`
+    match: ['(ca cert validation failed|connect to proxy).*certificate is (valid for|not valid for)']
+    meaning: the server's certificate lacks the name or address by which this node contacts it
     repair: Add it to `tls-san` on the servers, and restart them one at a time.
     source: k3s-io/k3s:pkg/clientaccess/token.go
   certificate-authority:
@@ -299,7 +314,7 @@ causes:
     repair: Add the servers' names and addresses to NO_PROXY in the environment file of {unit}, and restart it.
     source: rancher/rke2-docs:docs/advanced.md
   supervisor-unreachable:
-    match: ['failed to get ca certs(?!.*127\.0\.0\.1:9345).*(reset by peer|refused|no route|timeout|deadline|eof|unreachable)']
+    match: ['failed to get ca certs(?!.*127\.0\.0\.1:9345).*(reset by peer|refused|no route|timeout|deadline|eof|unreachable)', ':6444/(cacerts|v1-).*client\.timeout exceeded']
     meaning: the node cannot reach a supervisor on port 9345 at the address in its `server`
     repair: Check that `server` names a running server, and that the firewall and the load balancer pass port 9345.
     source: rancher/rke2#3275
@@ -310,8 +325,8 @@ causes:
     source: k3s-io/k3s#6448
   newer-than-datastore:
     match: ['newer than datastore']
-    meaning: the quoted files were changed on disk, and differ from the cluster's copies
-    repair: Move them out of the data directory, keep them, and restart {unit}. RKE2 then writes the cluster's copies.
+    meaning: the quoted files differ from the cluster's copies, and are newer
+    repair: Move them out of the data directory, keep them, and restart {unit}, which writes the cluster's copies. If encryption-config.json is among them, first make sure that no Secret depends on a key that only this file has.
     source: rancher/rke2#4034
   reset-setting-left:
     match: ['remove the cluster-reset flag', 'restart without --cluster-reset']
@@ -323,8 +338,8 @@ causes:
 
   etcd-address-changed:
     match: ['not a member of the etcd cluster']
-    meaning: etcd lists this server under another address or name than it has now
-    repair: Give the host the address that etcd lists, set it as `node-ip`, and restart {unit}.
+    meaning: etcd has no member with the name and address that this server has now
+    repair: If the quoted list has this server under an earlier address, give the host that address, set it as `node-ip`, and restart {unit}.
     source: kingsd041/kingsd041.github.io:_posts/k3s/2022-04-11-k3s-change-ip.md
   etcd-duplicate-name:
     match: ['duplicate node names?', 'peer urls already exists']
@@ -332,39 +347,41 @@ causes:
     repair: If that member is another live machine, give this one a unique `node-name` and do nothing else.
     source: k3s-io/k3s#10408
     needs_rejoin: true
+    logs: [journal, etcd]
   etcd-member-removed:
-    match: ['permanently removed from the cluster', 'has been removed from the cluster']
+    match: ['member has been permanently removed', 'this node has been removed from the cluster']
     meaning: this server's etcd member was removed from the cluster, and its data is out of date
     repair: Find out whether the server was meant to be removed.
     source: rancher/rke2#1874
     needs_rejoin: true
+    logs: [journal, etcd]
   etcd-learners:
     match: ['too many learner members']
-    meaning: another server is still joining, and etcd admits one learner at a time
+    meaning: etcd already has a learner that has not finished joining, and admits one at a time
     repair: Let that server finish, or repair it first. Add servers one at a time.
     source: k3s-io/k3s#7000
   etcd-unhealthy-cluster:
     match: ['etcdserver: unhealthy cluster', 'not enough started members']
-    meaning: etcd admits no new member while one of its members is unreachable
+    meaning: etcd refuses to change its members while one of them is not connected
     repair: Bring that member back first, and check ports 2379 and 2380 between the servers.
     source: rancher/rke2#5080
   etcd-members-changed:
     match: ['error validating peerurls']
-    meaning: etcd's members have changed since this server began to join
+    meaning: etcd's members are not those that this server expects
     repair: Let no other server join meanwhile, and restart {unit}.
     source: rancher/rke2#349
   etcd-other-cluster:
     match: ['cluster id mismatch']
     meaning: the servers' databases belong to different etcd clusters, as after a reset of one of them
-    repair: Find out which servers have the data that you want to keep. Go on only if this is not one of them.
+    repair: Both sides log this. Take a snapshot of each, and find out which has the data that you want to keep. Only the servers of the other side have to join again.
     source: etcd-io/etcd:server/etcdserver/api/rafthttp/http.go
-    needs_rejoin: true
   etcd-data-lost:
     match: ['is out of range \[lastindex', 'has already been bootstrapped']
     meaning: this etcd member has lost data that its peers know it had, as after the rollback of a disk
     repair: Check that the right disk is mounted at the data directory.
     source: etcd-io/raft:log.go
     needs_rejoin: true
+    logs: [journal, etcd]
   etcd-downgrade:
     match: ['invalid downgrade', 'cluster cannot be downgraded']
     meaning: this version of etcd is older than its data
@@ -384,30 +401,24 @@ causes:
   etcd-quota:
     match: ['database space exceeded', 'alarm:nospace']
     meaning: etcd's database has reached its quota, and refuses writes
-    repair: Compact and defragment etcd and disarm its alarm, or raise quota-backend-bytes in `etcd-arg`.
+    repair: Take a snapshot. Then compact etcd, defragment one member at a time and disarm the alarm, or raise quota-backend-bytes in `etcd-arg`.
     source: k3s-io/k3s#4787
   etcd-damaged:
     match:
-      - 'wal(pb)?: (crc mismatch|file not found|slice bounds|max entry)|failed to read wal'
+      - 'wal(pb)?: (crc mismatch|file not found|slice bounds)|max entry size limit|failed to read wal, cannot be repaired'
       - 'data inconsistency with peers|recover(ing)? (v3 )?backend from snapshot'
       - 'failed to open database.*(invalid database|checksum|file size too small|version mismatch)'
+      - 'freepages: failed|invalid (freelist )?page|page \d+ already freed|page expected to be'
     logs: [journal, etcd]
-    meaning: &damaged the etcd database on this server is damaged
+    meaning: the etcd database on this server is damaged
     repair: &check-disk Check the disk for errors.
     source: etcd-io/etcd:server/etcdserver/bootstrap.go
     needs_rejoin: true
-  etcd-damaged-pages:
-    match: ['freepages: failed|invalid (freelist )?page|page \d+ already freed|page expected to be']
-    logs: [journal, etcd]
-    meaning: *damaged
-    repair: *check-disk
-    source: rancher/rke2#5094
-    needs_rejoin: true
   etcd-panic-on-opening:
     match: ['^panic: .*(out of range|page)|^fatal error: fault']
-    other_line: 'startembeddedtemporary|go\.etcd\.io/(bbolt|etcd/server)|^\[signal sigbus'
+    other_line: 'startembeddedtemporary|go\.etcd\.io/(bbolt|etcd/server\S*/(mvcc|wal|backend))|^\[signal sigbus'
     logs: [journal, etcd]
-    meaning: *damaged
+    meaning: etcd crashes while it reads its database, which is probably damaged
     repair: *check-disk
     source: rancher/rke2#5094
     needs_rejoin: true
@@ -425,7 +436,7 @@ causes:
     repair: Correct `kube-apiserver-arg` or the admission configuration for this version, and restart {unit}.
     source: kubernetes/apiserver:pkg/server/options/admission.go
   encryption-settings:
-    match: ['encryption provider config', 'no matching (key was|prefix) found']
+    match: ['encryption provider config', 'no matching (key was|prefix) found', 'unable to transform key.*invalid padding']
     meaning: the API server's encryption configuration is invalid or lacks a key
     repair: Compare server/cred/encryption-config.json with that of a working server, and keep every copy. Restart no other server yet.
     source: kubernetes/apiserver:pkg/server/options/encryptionconfig/config.go
@@ -451,7 +462,7 @@ causes:
     source: kubernetes/kubernetes:cmd/kubelet/app/server.go
   kubelet-checkpoint:
     match: ['could not restore state from checkpoint', 'remove policy state file']
-    meaning: a state file of the kubelet is damaged, or was written under another CPU or memory policy
+    meaning: a state file of the kubelet is unreadable, or does not fit the present CPUs, memory or policy
     repair: Drain the node, move that state file out of /var/lib/kubelet, and restart {unit}.
     source: kubernetes/kubernetes#95041
   profile:
@@ -462,7 +473,7 @@ causes:
   address-settings:
     match: ['must share the same ip version', 'invalid (cluster-cidr|service-cidr|cluster-dns|node-ip|node-external-ip)']
     meaning: the node's addresses and the cluster's ranges are invalid or do not fit together
-    repair: Give `node-ip`, `cluster-cidr` and `service-cidr` valid values with the same IP families in the same order, and restart {unit}.
+    repair: Give `node-ip`, `cluster-cidr` and `service-cidr` valid values with the same IP families in the same order, and restart {unit}. An existing cluster has to keep its ranges.
     source: k3s-io/k3s:pkg/cli/server/server.go
   conflicting-settings:
     match: ['invalid flag use', 'while using cloud provider', 'requires --cloud-provider-name']
@@ -494,6 +505,12 @@ causes:
 
   # Symptoms, the most telling one first
 
+  etcd-peer-address:
+    match: ['rejected connection.*does not match any of dnsnames']
+    meaning: a peer connects to etcd from an address that its certificate does not have
+    repair: Check the routes and any NAT between the servers. Each has to reach the others from its `node-ip`.
+    source: etcd-io/etcd:client/pkg/transport/listener_tls.go
+    is_symptom: true
   etcd-peers-unreachable:
     match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):(2380|2379): (connect: (no route|connection|network)|i/o timeout)', 'prober detected unhealthy status (eof|read)']
     meaning: this server cannot reach the etcd of another server
@@ -502,7 +519,7 @@ causes:
     is_symptom: true
   etcd-slow-disk:
     match: ['slow fdatasync', 'overloaded likely from slow disk']
-    meaning: the disk is too slow for etcd
+    meaning: etcd is delayed by a slow disk or an overloaded host
     repair: Take other load off that disk, or give etcd a faster one.
     source: k3s-io/k3s#2853
     is_symptom: true
@@ -532,7 +549,7 @@ causes:
     is_symptom: true
   etcd-joins-itself:
     match: ['failed to get etcd memberlist for']
-    meaning: this server is asked for etcd's members before it has joined, so `server` may lead back to it
+    meaning: this server cannot list etcd's members for a joining server, which is itself if `server` leads back to it
     repair: Let the load balancer send port 9345 only to servers that have started, or name a running server in `server`. Then restart {unit}.
     source: rancher/rke2#5804
     is_symptom: true
@@ -544,7 +561,7 @@ causes:
     is_symptom: true
   image-archive:
     match: ['error encountered while importing', 'failed to extract runtime image']
-    meaning: an image archive is incomplete or cannot be unpacked
+    meaning: an image archive could not be imported, which matters only if the node needs its images
     repair: Compare the archive in agent/images with its published checksum, replace it, and restart {unit}.
     source: rancher/rke2#5944
     is_symptom: true
@@ -561,6 +578,13 @@ causes:
     source: rancher/rke2#1926
     is_symptom: true
     when: started
+  etcd-no-leader:
+    match: ['sent msg(pre)?vote request']
+    ended_by: 'elected leader|changed leader'
+    meaning: this etcd member asks the others for votes, and has no leader
+    repair: Start the other servers, and check port 2380 between them. Do not remove a member or reset the cluster while they can be brought back.
+    source: etcd-io/raft:raft.go
+    is_symptom: true
   etcd-unavailable:
     match: ['error creating (leases|storage factory)', 'unable to create storage backend', '^error: context deadline exceeded$']
     logs: [kube-apiserver]
@@ -570,7 +594,7 @@ causes:
     is_symptom: true
   leader-election-lost:
     match: ['leader ?election lost']
-    meaning: RKE2 exited because etcd or the API server did not answer in time
+    meaning: RKE2 exited because it could not renew its lease, usually because etcd or the API server was too slow
     repair: Check etcd's quorum, its disk's latency and the host's load.
     source: k3s-io/k3s#8956
     is_symptom: true

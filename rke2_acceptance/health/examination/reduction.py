@@ -29,6 +29,8 @@ _END_SECONDS: Final = 120
 """The last part of a log. An error that does not occur in it has ended."""
 _EXIT_SECONDS: Final = 15
 """The lines with which a program exits are written within this time."""
+_EXIT_LINES: Final = 3
+"""An error explains an exit only if it is at most this many lines before it."""
 
 _FATAL_LEVELS: Final = frozenset({LogLevel.FATAL, LogLevel.PANIC})
 _UNIT: Final = r"(rke2-|k3s|rancher kubernetes|lightweight kubernetes)(?! v1)"
@@ -48,7 +50,7 @@ _FAILURE_WORD: Final = re.compile(
     r"\b(fail(ed|ure)|error|unable|cannot|can't|could(n't| not)|invalid|denied|refused|not ready"
     r"|forbidden|rejected|mismatch|stalled|waiting for file)\b"
 )
-_BARE_TIMEOUT: Final = re.compile(r"(?!.*(://|member)).*deadline exceeded")
+_BARE_TIMEOUT: Final = re.compile(r"(?!.*(://|member|join|sandbox)).*deadline exceeded")
 _VARIABLE_PART: Final = re.compile(r"\b[0-9a-f]{8,}\b|\d+")
 _IDENTIFIER: Final = re.compile(r'[0-9a-f]{24,}|(?<=\w\?)[\w-]+=[^\s"]+')
 """Matches a digest, or the query of a URL, which may be signed."""
@@ -98,6 +100,13 @@ class _Line:
         return self.level in _FATAL_LEVELS or bool(_EXIT_MESSAGE.match(self.key))
 
     @property
+    def is_noise(self) -> bool:
+        """Return whether it says nothing about the failure. An exit is never harmless."""
+        known = load_known_lines()
+        is_harmless = not self.is_exit and known.harmless.matches(self.key)
+        return is_harmless or known.accompanying.matches(self.key)
+
+    @property
     def shape(self) -> str:
         """Return what its repetitions have in common."""
         return _VARIABLE_PART.sub("0", self.key)
@@ -130,7 +139,6 @@ def find_decisive_lines(
         if any(pointer.matches(line.key) for line in journal if line.at >= now - _END_SECONDS)
     ]
     # A unit that systemd no longer restarts may have failed long ago.
-
     end = journal[-1].at if _has_ended(journal) and not has_started else now
     candidates = list(_list_candidates(journal, end, has_started=has_started))
     for log in logs.keys() - {Log.JOURNAL}:
@@ -214,33 +222,44 @@ def _list_candidates(lines: list[_Line], now: float, *, has_started: bool) -> It
     """Yield the last occurrence of each line of one log that may explain the failure."""
     if not lines:
         return
-    known = load_known_lines()
     causes = [
         cause
-        for cause in known.causes.values()
-        if lines[0].log in cause.logs
-        and (has_started or cause.when != "started")
-        and (not cause.other_line or any(cause.other_line.matches(line.key) for line in lines))
+        for cause in load_known_lines().causes.values()
+        if (has_started or cause.when != "started") and _can_apply(cause, lines)
     ]
     logged_once = [cause for cause in causes if cause.is_logged_once]
     shapes = [line.shape for line in lines]
     counts = Counter(shapes)
-    last_exit = max((line.at for line in lines if line.is_exit), default=0.0)
+    exits = [line for line in lines if line.is_exit]
+    last_exit = max((line.at for line in exits), default=0.0)
+    near_exit = {line.lines_from_end + gap for line in exits for gap in range(_EXIT_LINES + 1)}
     current = _select_current(lines, now, last_exit)
     for shape, line in dict(zip(shapes, lines, strict=True)).items():
         if line not in current:
             cause = _find_cause(line, logged_once)
-            if cause and not (line.is_exit or has_started or known.harmless.matches(line.key)):
+            if cause and not (line.is_exit or has_started or line.is_noise):
                 yield _Candidate(line, Strength.SYMPTOM, cause)
-        elif known.harmless.matches(line.key):
+        elif line.is_noise:
             continue
         elif cause := _find_cause(line, causes):
-            is_at_exit = 0 <= last_exit - line.at <= _EXIT_SECONDS
+            is_at_exit = line.lines_from_end in near_exit and last_exit - line.at <= _EXIT_SECONDS
             strength = Strength.KNOWN_EXIT if is_at_exit else Strength.KNOWN_ERROR
             yield _Candidate(line, Strength.SYMPTOM if cause.is_symptom else strength, cause)
         # A node that works has occasional errors too, so there an error has to recur.
         elif unknown := _rate_unknown(line, is_notable=counts[shape] > 1 or not has_started):
             yield _Candidate(line, unknown)
+
+
+def _can_apply(cause: KnownCause, lines: list[_Line]) -> bool:
+    """Return whether the log as a whole meets the conditions of a cause."""
+    if lines[0].log not in cause.logs:
+        return False
+    if cause.other_line and not any(cause.other_line.matches(line.key) for line in lines):
+        return False
+    if cause.ended_by is None:
+        return True
+    later_lines = takewhile(lambda line: not cause.match.matches(line.key), reversed(lines))
+    return not any(cause.ended_by.matches(line.key) for line in later_lines)
 
 
 def _select_current(lines: list[_Line], now: float, last_exit: float) -> set[_Line]:
@@ -266,9 +285,10 @@ def _rate_unknown(line: _Line, *, is_notable: bool) -> Strength | None:
     """Return how well a line without a known cause explains the failure, if it does at all."""
     known = load_known_lines()
     is_lasting = known.lasting.matches(line.key)
-    is_waiting = known.waiting.matches(line.key) and not is_lasting
+    is_unanswered = known.waiting.matches(line.key) or _BARE_TIMEOUT.match(line.key)
+    is_waiting = is_unanswered and not is_lasting
     if line.is_exit:
-        return Strength.EFFECT if is_waiting or _BARE_TIMEOUT.match(line.key) else Strength.EXIT
+        return Strength.EFFECT if is_waiting else Strength.EXIT
     if is_waiting or not is_notable:
         return None
     # Only RKE2 itself logs its failures as information.
@@ -283,8 +303,15 @@ def _rank(candidate: _Candidate, order: list[Log]) -> tuple[int, ...]:
     symptom_index = 0
     if candidate.cause and candidate.strength is Strength.SYMPTOM:
         symptom_index = list(load_known_lines().causes.values()).index(candidate.cause)
-    severity = 0 if line.is_exit else 1 if line.level is LogLevel.ERROR else 2
-    return candidate.strength, symptom_index, severity, order.index(line.log), line.lines_from_end
+    return (
+        candidate.strength,
+        symptom_index,
+        not line.is_exit,
+        not load_known_lines().lasting.matches(line.key),
+        line.level is not LogLevel.ERROR and not line.is_exit,
+        order.index(line.log),
+        line.lines_from_end,
+    )
 
 
 def _choose(ranked: list[_Candidate]) -> list[_Candidate]:
@@ -295,10 +322,11 @@ def _choose(ranked: list[_Candidate]) -> list[_Candidate]:
     is_certain = best.strength is Strength.KNOWN_EXIT
     chosen = [best]
     for candidate in others:
-        if is_certain and candidate.strength > Strength.EXIT:
-            break
-        if best.strength is Strength.KNOWN_ERROR and candidate.strength > best.strength:
-            break
+        # The error just before an exit often has the detail that the exit lacks.
+        gap = candidate.line.lines_from_end - best.line.lines_from_end
+        is_just_before = candidate.line.log is best.line.log and gap == 1
+        if is_certain and candidate.strength > Strength.EXIT and not is_just_before:
+            continue
         ending = candidate.line.shape.removeprefix("panic: ").rstrip('"')[-40:]
         if not any(ending in earlier.line.shape for earlier in chosen):
             chosen.append(candidate)

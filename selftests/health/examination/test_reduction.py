@@ -67,6 +67,8 @@ NO_CNI = klog('"Container runtime network not ready" networkReady="cni plugin no
 NO_MEMORY = klog("no set of running pods found to reclaim resources: [(res: memory, q: 1), ]")
 DAMAGED = zap("fatal", "discovery failed", "walpb: crc mismatch")
 NO_ETCD = klog("Error creating leases: context deadline exceeded", "F0115 08:00:00")
+ELECTION = zap("info", "a1 [logterm: 2, index: 9] sent MsgPreVote request to b2 at term 2")
+NO_CRI = logrus("warning", "failed to create CRI service: failed to find snapshotter")
 PANIC = "panic: runtime error: slice bounds out of range [:8] with capacity 5"
 
 
@@ -85,6 +87,9 @@ PANIC = "panic: runtime error: slice bounds out of range [:8] with capacity 5"
         ("containerd-damaged", {"containerd": ["panic: invalid freelist page: 3"]}),
         ("node-password", {"journal": [logrus("info", "Waiting: Node password rejected")]}),
         ("memory-too-small", {"kubelet": [4000, NO_MEMORY, 1, NO_CNI]}),
+        ("flag", {"etcd": ["flag provided but not defined: -old"]}),
+        ("etcd-no-leader", {"etcd": [zap("info", "a1 elected leader b2"), ELECTION]}),
+        ("cri-plugin", {"containerd": [NO_CRI, logrus("info", "containerd successfully booted")]}),
         ("cni-not-ready", {"kubelet": [NO_CNI], "has_started": True}),
         (
             "swap",
@@ -121,6 +126,11 @@ WITHOUT_CAUSE = {
     },
     "the start went on": {"journal": [NO_SUPERVISOR, logrus("info", "containerd is now running")]},
     "etcd has started since": {"etcd": [DAMAGED, zap("info", "ready to serve client requests")]},
+    "a finished election": {"etcd": [ELECTION, zap("info", "a1 elected leader b2")]},
+    "a timeout without a target": {"journal": [logrus("error", "odd: context deadline exceeded")]},
+    "a deleted Node is not a removed etcd member": {
+        "journal": [klog("since node has been removed from the cluster", "I0115 08:00:00")]
+    },
     "an old crash": {"etcd": [4000, DAMAGED], "journal": [4000, BAD_FLAG]},
     "a shutdown": {"journal": [STARTED, STOPPING, UNKNOWN_EXIT, EXITED]},
     "another node's error": {
@@ -140,6 +150,11 @@ def test_no_cause_is_invented(case):
     ("journal", "strength", "text"),
     [
         ([BAD_TOKEN, EXITED, STARTING, UNKNOWN_EXIT, EXITED], Strength.EXIT, "capacitor"),
+        ([NO_SUPERVISOR, *[WAITING] * 3, UNKNOWN_EXIT], Strength.EXIT, "capacitor"),
+        (["FATA[2027-01-15T08:00:00.1+02:00] odd"], Strength.EXIT, "odd"),
+        ([logrus("fatal", "failed to set sysctl")], Strength.EXIT, "sysctl"),
+        ([klog("a: input/output error"), klog("odd")], Strength.ERROR, "input/output"),
+        ([klog("mkdir /sys/fs/cgroup/a: no space left on device")], Strength.ERROR, "cgroup"),
         ([60, NO_SUPERVISOR, 1, UNKNOWN_EXIT], Strength.EXIT, "capacitor"),
         ([logrus("info", "Starting temporary etcd"), PANIC], Strength.EXIT, "slice bounds"),
         ([logrus("info", "server is not ready: odd"), WAITING], Strength.ERROR, "odd"),
@@ -151,6 +166,11 @@ def test_an_unknown_error_is_quoted_without_a_cause(journal, strength, text):
     best = reduce(journal=journal)[0]
     assert (best.cause, best.strength) == (None, strength)
     assert text in best.quote
+
+
+def test_only_the_error_just_before_a_known_exit_is_quoted_with_it():
+    lines = reduce(kubelet=[klog("unrelated"), klog("the detail"), BAD_FLAG])
+    assert [line.quote for line in lines[1:]] == ["the detail"]
 
 
 def test_a_long_line_keeps_its_end():

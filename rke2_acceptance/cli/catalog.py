@@ -386,6 +386,13 @@ def _describe_freeze() -> Iterator[tuple[str, str]]:
             "reset-*. The lead removes that file when the server should start."
         ),
     )
+    yield (
+        "restoring",
+        (
+            f"`{COMMAND_NAME} restore status` shows the servers as they are now. For option 2, "
+            f"`{COMMAND_NAME} restore before --help` shows how to begin a gated restore."
+        ),
+    )
     yield "afterwards", f"{COMMAND_NAME} --clear-latch='NAME: which option recovered the cluster'"
     yield "", f"Then run the gates that `{COMMAND_NAME} status` lists."
 

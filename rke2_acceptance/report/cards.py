@@ -345,7 +345,7 @@ def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
         "state": _describe_frozen_state(replace(undo, gate=drill), log),
         **gates.FREEZE_ADVICE.rows,
         "locked": [
-            f"every drill, until the cluster has recovered; see `{COMMAND_NAME} explain FREEZE`"
+            f"every drill; see `{COMMAND_NAME} explain FREEZE` and `{COMMAND_NAME} restore status`"
         ],
     }
     names = to_single_line(", ".join(servers or ["the control-plane nodes"]))

@@ -71,6 +71,10 @@ _STOP_INSTRUCTIONS: Final = {
     "abandon": "The roll may still be open.",
 }
 
+_ROLLBACK_ADVICE: Final = (
+    "only if repair fails, roll back: see `rke2-acceptance restore before --help`"
+)
+
 _MIN_PAUSE: Final = timedelta(minutes=45)
 """This is longer than one node may take by default."""
 _PAUSE_SHARE, _MAX_SHARE_OF_PAUSES = 0.08, 0.4
@@ -288,6 +292,14 @@ def build_roll_problem_cards(
         is_out_of_turn = _is_out_of_turn(card.records[0])
         card.follow_up = {"re-run": [run.command]} if needs_command and not is_out_of_turn else {}
         card.footer = _format_stop_instruction(run, card.records[0], log)
+    is_after_change = run.procedure == "upgrade" and run.step in {"node", "after", "watch"}
+    if (
+        is_after_change
+        and cards
+        and cards[0].status is CardStatus.STOP
+        and not _is_out_of_turn(cards[0].records[0])
+    ):
+        cards[0].follow_up = {"or": [_ROLLBACK_ADVICE], **cards[0].follow_up}
     unauthorized = [record for record in latest.values() if record.verdict is Verdict.UNAUTHORIZED]
     return cards or [_build_paused_card(record) for record in unauthorized]
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import shlex
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.restore import scripts
 
 if TYPE_CHECKING:
@@ -38,12 +40,20 @@ class CommandFormatter:
     ) -> list[str]:
         """Return one line for each command, after writing the files that they name."""
         self._write_ssh_files()
-        return [self._format_step(command, attempt, observation) for command in commands]
+        lines = (self._format_step(command, attempt, observation) for command in commands)
+        return list(map(self._make_printable, lines))
 
     def format_download(self, host: str, path: str, target: Path) -> str:
         """Return the command that copies a snapshot from a host to the workstation."""
         self._write_ssh_files()
-        return _redirect_output(self._format_ssh(host, "cat", path), target)
+        return self._make_printable(_redirect_output(self._format_ssh(host, "cat", path), target))
+
+    def _make_printable(self, line: str) -> str:
+        """Return the line, or run it from a file if redaction would take a name for a secret."""
+        if redact(line) == line:
+            return line
+        name = f"command-{hashlib.sha256(line.encode()).hexdigest()[:8]}.sh"
+        return f"sh {quote_local_path(self.workspace.write(name, line + os.linesep))}"
 
     def _write_ssh_files(self) -> None:
         """Write what every printed command needs to log in as the suite does."""

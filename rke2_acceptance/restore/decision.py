@@ -400,11 +400,13 @@ class _Restore:
                 ),
                 "This labels the nodes, so it also holds a Plan that Git puts back.",
             )
-        names = [name for name in objects.rejected_nodes if not self.list_marked(f"forgot-{name}")]
+        names = [
+            name for name in objects.rejected_nodes if not self.list_marked(f"readmitted-{name}")
+        ]
         if names:
             yield Action(
                 "Delete the old passwords of the nodes that were rebuilt since the snapshot",
-                tuple(NodeCommand(server.name, "forget-password", (name,)) for name in names),
+                tuple(NodeCommand(server.name, "readmit", (name,)) for name in names),
             )
 
     def _start_peer(self, peer: NodeState) -> Iterator[Action | None]:

@@ -109,6 +109,7 @@ save_archive() {
 }
 # RKE2 may exit 0 without having saved anything, so this looks for the file.
 take_snapshot() {
+    mkdir -p "$SNAPSHOT_DIR"
     "$PREFIX/bin/rke2" etcd-snapshot save --data-dir "$DATA_DIR" --name "$1-$ID" >&2
     SNAPSHOT=$(ls "$SNAPSHOT_DIR" | grep "^$1-$ID-" | grep -v "[.]part" | tail -n 1)
     [ "$SNAPSHOT" ] && [ -s "$SNAPSHOT_DIR/$SNAPSHOT" ]
@@ -331,10 +332,10 @@ step_hold_plan() {
     require_started
     run_kubectl label nodes --all --overwrite "plan.upgrade.cattle.io/$1=disabled"
 }
-step_forget_password() {
+step_readmit() {
     require_started
-    require_first_time "forgot-$1"
-    run_kubectl -n kube-system delete secret "$1.node-password.rke2" && mark "forgot-$1"
+    require_first_time "readmitted-$1"
+    run_kubectl -n kube-system delete secret "$1.node-password.rke2" && mark "readmitted-$1"
 }
 step_delete_node() {
     require_started

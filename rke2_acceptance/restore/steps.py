@@ -34,7 +34,8 @@ def resume_attempt(ctx: RestoreContext) -> None:
         hint = "run `restore before`, which also adopts a restore that a colleague has begun"
         raise InconclusiveError(Finding("no restore was begun from this directory", hint=hint))
     # Discovery sees only the Nodes that are registered, and the restore changes those.
-    if missing := sorted(set(stored.nodes) - {node.name for node in ctx.cluster.nodes}):
+    known = {*stored.destroyed, *(node.name for node in ctx.cluster.nodes)}
+    if missing := sorted(set(stored.nodes) - known):
         observed = f"the cluster had {format_first_names(missing, 5)} when `restore before` passed"
         raise InconclusiveError(Finding(observed, hint=Fix("use the inventory that it named")))
     ctx.run.attempt = stored

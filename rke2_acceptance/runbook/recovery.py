@@ -22,8 +22,9 @@ _ESCALATION: Final = (
     "Fix forward: read the playbook's output, fix the cause, and run the phase's playbook again.",
     "If that does not help, agree on the rollback below with the lead.",
     (
-        "Only if the cluster's state is corrupt, restore an etcd snapshot as in F6-3. P1 to P4 "
-        "must pass first, and a failed reset must not be retried."
+        "Only if the cluster's state is corrupt, restore an etcd snapshot with "
+        "`rke2-acceptance restore`. P1 to P4 must pass first, "
+        "and a failed reset must not be retried."
     ),
     (
         "As a last resort, stop the VMs and roll them back to the Proxmox snapshot "

@@ -35,6 +35,7 @@ from selftests.health.harness import load_example
 FIRST = "rke-cp01"
 SECOND = "rke-cp02"
 THIRD = "rke-cp03"
+AGENT = "rke-platform01"
 SERVER_DIR = "/var/lib/rancher/rke2/server"
 CONFIG = "/etc/rancher/rke2/config.yaml"
 WITHOUT_API = {"quorum": "it is lost", "loss": "the API is down"}
@@ -186,7 +187,7 @@ class RestoreLab:
 
     def obey(self, result):
         """Run all commands of a step, each of which must succeed."""
-        assert not result.failures
+        assert not result.failures, result.text
         for line in result.commands:
             status, errors = self.try_command(line)
             assert status == 0, f"{line}\n{errors}"
@@ -204,7 +205,8 @@ class RestoreLab:
 
     def begin(self, **options):
         """Run `before`, which must let the restore begin, and return the attempt's id."""
-        assert not self.before(**options).failures
+        result = self.before(**options)
+        assert not result.failures, result.text
         return self.workspace.load().id
 
     def advance(self, until=None, step="next"):
@@ -220,7 +222,8 @@ class RestoreLab:
         """Obey `next` to the end, and require that `after` passes."""
         result = self.advance()
         assert result.headline == "No action is left.", result.text
-        assert not self.step("after").failures
+        result = self.step("after")
+        assert not result.failures, result.text
 
     def step(self, name, **options):
         """Run the gates of a step in order, and return a `StepResult`."""

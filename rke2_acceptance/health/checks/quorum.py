@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 
 UNREACHABLE_CAUSE: Final = "etcd unreachable"
 """etcd works, but the suite cannot query its members."""
-_DO_NOT_RESET: Final = "Do not remove a member or reset the cluster."
+_DO_NOT_RESET: Final = (
+    "Do not remove a member or reset the cluster. If a majority is lost for good, see "
+    "`rke2-acceptance restore --help`."
+)
 
 
 def check_quorum(ctx: HealthContext) -> Iterator[Finding]:

@@ -286,7 +286,9 @@ H10.quorum:
   policy: [never-accepted]
   meaning: Too few etcd members are running and connected to elect a leader, so the API is down.
   limit: More than half of the members must run.
-  repair: Start the stopped members again. Do not remove a member or reset the cluster.
+  repair: >-
+    Start the stopped members again. Do not remove a member or reset the cluster. If a majority is
+    lost for good, restore a snapshot with `rke2-acceptance restore`.
 
 H10.member:
   policy: [caused-by-restart]

@@ -194,11 +194,17 @@ async def kubectl_delete(session: KubectlSession, arguments: list[str]) -> int:
 
 
 def kubectl_label_or_taint(session: KubectlSession, verb: str, arguments: list[str]) -> None:
-    """Emulate `kubectl label` or `kubectl taint` for one object.
+    """Emulate `kubectl label` or `kubectl taint` for one object, or `label nodes --all`.
 
     The forms are `label KIND NAME KEY=VALUE… KEY-…` and `taint node NAME KEY[=VALUE]:EFFECT…
     KEY[:EFFECT]-…`.
     """
+    if "--all" in session.options and arguments[0] == "nodes":
+        for node in session.store.select("Node"):
+            kubectl_label_or_taint(
+                session, verb, ["node", node["metadata"]["name"], *arguments[1:]]
+            )
+        return
     kind, name, *changes = *arguments[0].split("/", 1), *arguments[1:]
     if not changes or not all({"=", ":"} & set(change) or change[-1:] == "-" for change in changes):
         raise UsageError(f"error: the lab knows `{verb}` of one object, with one change at least")

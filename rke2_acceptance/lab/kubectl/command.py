@@ -37,7 +37,7 @@ _FLAGS_BY_VERB = {
     "expose": "--port=",
     "get": "-A|--all-namespaces --ignore-not-found -l|--selector= --field-selector= --raw= "
     "-o|--output= --no-headers --show-labels -L|--label-columns=",
-    "label": "--overwrite",
+    "label": "--overwrite --all",
     "logs": "-c|--container= -p|--previous --tail=",
     "run": "--image= --restart= -l|--labels= --overrides= --command",
     "taint": "--overwrite",

@@ -88,7 +88,7 @@ def check_quorum_not_lost(roll: RollContext) -> Query[Findings]:
             "change no further node\n"
             "stop whatever changes the nodes, including upgrade Plans, in Git too\n"
             "try to start or reconnect the missing members; if a majority works, restore nothing\n"
-            "otherwise, escalate to whoever may decide on a restore"
+            "otherwise, escalate for a decision on a restore; see `rke2-acceptance restore --help`"
         ),
         cause="etcd has lost quorum",
     )

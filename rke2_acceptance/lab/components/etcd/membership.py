@@ -178,11 +178,12 @@ def _find_joinable_cluster(world: World, host: Host) -> EtcdCluster | None:
     """Return the cluster behind the endpoint if it is ready and has no learner, or else None."""
     server = urlsplit(_read_server_url(host)).hostname or world.layout.join_endpoint.host
     connection = world.connect(host, server, SUPERVISOR_PORT)
-    if (
-        connection.outcome is not TcpOutcome.OPEN
-        or connection.host is None
-        or not world.is_api_ready(connection.host)
-    ):
+    if connection.outcome is not TcpOutcome.OPEN or connection.host is None:
+        return None
+    is_ready = (
+        world.is_api_ready if connection.host.machine.has_api_server else world.is_etcd_available
+    )
+    if not is_ready(connection.host):
         return None
     cluster = world.get_etcd_cluster(connection.host)
     busy = cluster is None or any(member.learner for member in cluster.members)

@@ -12,7 +12,12 @@ from datetime import UTC, datetime
 
 import yaml
 
-from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, format_timestamp
+from rke2_acceptance.lab.api.objects import (
+    KubeObject,
+    ObjectStore,
+    format_micro_timestamp,
+    format_timestamp,
+)
 from rke2_acceptance.lab.components.etcd import database, stored_objects
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.model import journal
@@ -82,6 +87,10 @@ def load_snapshot(path: str, content: bytes) -> ObjectStore:
         raise SnapshotError(f"expected sha256 [{expected}], got [{actual}]")
     store = ObjectStore()
     for item in filter(None, map(stored_objects.decode_object, database.read_values(body))):
+        if item["kind"] == "Lease" and item["metadata"].get("namespace") == "kube-node-lease":
+            # The lab's kubelets renew only a Lease that has this initial value.
+            created_at = datetime.fromisoformat(item["metadata"]["creationTimestamp"])
+            item["spec"]["renewTime"] = format_micro_timestamp(created_at)
         # A restore keeps the revision of each object.
         store.version = stored_objects.get_revision(item) - 1
         store.put(item)

@@ -1,0 +1,161 @@
+"""What the steps of a restore refuse, accept and record."""
+
+from contextlib import closing
+
+import pytest
+
+from rke2_acceptance.lab.components.nodes import power
+from rke2_acceptance.lab.components.rolls.installer import install_rke2
+from rke2_acceptance.lab.model.host import LinkState
+from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome, RejoinOutcome
+from rke2_acceptance.restore.attempt import Workspace
+from selftests.restore.harness import (
+    AGENT,
+    CONFIG,
+    FIRST,
+    SECOND,
+    SERVER_DIR,
+    THIRD,
+    WITHOUT_API,
+    RestoreLab,
+)
+
+pytestmark = pytest.mark.thorough
+EVERYTHING = dict.fromkeys(("snapshot", "identity", "copy", "loss", "version"), "I insist")
+
+
+def test_a_bad_file_a_wrong_token_and_another_cluster_cannot_be_accepted(lab, tmp_path):
+    lab.begin()
+    (tmp_path / "other").mkdir()
+    with closing(RestoreLab(tmp_path / "other")) as other:
+        foreign = {"snapshot": str(other.snapshot), "token_file": other.token}
+    assert "another cluster" in lab.before(accepted=EVERYTHING, **foreign).failures["identity"]
+    assert "token" in lab.before(accepted=EVERYTHING, token_file=other.token).failures["snapshot"]
+    lab.snapshot.write_bytes(lab.snapshot.read_bytes()[:-1])
+    assert list(lab.before(accepted=EVERYTHING).failures) == ["snapshot"]
+    assert "did not pass" in lab.step("next").failures["action"]
+
+
+def test_a_colleague_adopts_the_attempt_or_is_refused(lab, tmp_path):
+    assert list(lab.before(authorized_by="").failures) == ["approval"]
+    attempt_id = lab.begin()
+    lab.obey(lab.step("next"))
+    lab.workspace = Workspace(tmp_path / "colleague")
+    assert attempt_id in lab.before(server=SECOND).failures["attempt"]
+    assert lab.begin() == attempt_id
+
+
+def test_an_expired_authorization_blocks_the_reset_but_no_start(lab):
+    lab.begin()
+    reset = lab.advance(until="reset")
+    assert "expired" in lab.step("next", authorized_by="Lead", window=1e-6).failures["action"]
+    lab.obey(reset)
+    assert lab.step("next").headline == f"Lift the guard and start {FIRST}."
+    assert lab.ledger.read().current.manual_restore_line
+
+
+def test_abandon_rules_out_the_reset_and_brings_back_the_data_and_the_version(lab, tmp_path):
+    old_cluster = lab.world.etcd[0]
+    install_rke2(lab.world, lab.world.hosts[SECOND], "v1.37.1+rke2r1")
+    lab.begin(is_rollback=True)
+    reset = lab.advance(until="reset")
+    lab.obey(lab.step("abandon"))
+    assert lab.try_command(reset.commands[0])[0] == 75
+    assert not lab.advance(step="abandon").failures
+    assert lab.world.etcd == [old_cluster]
+    assert all(map(lab.world.is_api_ready, lab.world.control_planes))
+    assert lab.world.hosts[SECOND].rke2.process == "v1.37.1+rke2r1"
+    assert lab.world.hosts[AGENT].is_unit_active("rke2-agent.service")
+
+
+def test_abandon_does_not_release_a_server_that_would_found_a_cluster(lab):
+    lab.destroy_data(FIRST)
+    lab.begin(accepted=WITHOUT_API)
+    lab.obey(lab.step("next"))
+    assert "stays guarded" in lab.advance(step="abandon").failures["action"]
+
+
+def test_a_server_that_is_off_must_be_silent_and_must_rejoin_or_be_destroyed(lab):
+    options = {"off": {THIRD: "unplugged"}, "accepted": WITHOUT_API}
+    assert "declared off, but answers" in lab.before(**options).failures["nodes"]
+    lab.world.hosts[THIRD].link = LinkState.DOWN
+    assert "--off=" in lab.before().failures["nodes"]
+    lab.begin(**options)
+    assert not lab.advance().failures
+    assert list(lab.step("after").failures) == ["complete"]
+    assert not lab.step("after", destroyed={THIRD: "shredded"}, authorized_by="Lead").failures
+    lab.world.hosts[THIRD].link = LinkState.UP
+    assert "declared off, but answers" in lab.step("next").failures["action"]
+    lab.obey(lab.step("next", back=(THIRD,)))
+    lab.finish()
+    assert len(lab.world.etcd[0].members) == 3
+
+
+def test_a_rotated_token_is_replaced_but_not_an_agents_own(lab):
+    lab.on(SECOND, f"echo 'token: rotated-since-the-snapshot' >> {CONFIG}")
+    lab.on(AGENT, f"echo 'token: only-for-the-agents' >> {CONFIG}")
+    lab.begin()
+    action = lab.advance(until="set-token")
+    (command,) = (line for line in action.commands if "set-token" in line)
+    assert f"{SECOND}.sh" in command
+    lab.obey(action)
+    assert lab.step("next").headline == "Stop the agents."
+
+
+def test_a_mounted_volume_needs_its_own_acceptance(lab):
+    mount = "/dev/sdb /var/lib/kubelet/pods/1/volumes/kubernetes.io~csi/data/mount ext4 rw 0 0\n"
+    files = lab.world.hosts[THIRD].files
+    files.add_file("/proc/mounts", files.read("/proc/mounts") + mount.encode())
+    lab.begin()
+    assert "volume mounted" in lab.advance().failures["action"]
+    assert lab.step("next", accepted={"volumes": "only a cache"}, authorized_by="Lead").commands
+
+
+def test_an_empty_cluster_never_gets_a_peer(lab):
+    lab.world.faults.reset_outcome = ClusterResetOutcome.EMPTIED
+    lab.begin()
+    assert "an empty or another cluster" in lab.advance().failures["action"]
+    assert not lab.world.hosts[SECOND].processes
+    assert lab.step("after").failures
+
+
+def test_the_lead_may_start_a_fully_restored_server_and_a_failed_rejoin_stops(lab):
+    lab.world.faults.reset_outcome = ClusterResetOutcome.DIES_LATE
+    lab.world.faults.rejoin_outcomes[SECOND] = RejoinOutcome.STAYS_LEARNER
+    choice = {"accepted": {"normal-start": "it is restored"}, "authorized_by": "Lead"}
+    lab.begin()
+    lab.step("next", **choice)
+    assert '--accept="normal-start' in lab.advance().text
+    lab.obey(lab.step("next", **choice))
+    assert f"until {SECOND} is a voting member" in lab.advance().failures["action"]
+    lab.set_limits(peer_rejoin=-1.0)
+    assert "4. escalate" in lab.step("next").text
+    assert not lab.world.hosts[THIRD].processes
+
+
+def test_next_waits_for_the_reset_and_stops_if_a_reboot_ends_it(lab):
+    lab.world.faults.reset_outcome = ClusterResetOutcome.HANGS
+    lab.begin()
+    assert "do nothing until the reset" in lab.advance().failures["action"]
+    lab.call(power.schedule_reboot, lab.world, lab.world.hosts[FIRST])
+    lab.pass_time()
+    assert "without an exit status" in lab.step("next").failures["action"]
+    assert not lab.world.hosts[FIRST].processes
+
+
+def test_a_frozen_drill_is_shown_and_needs_the_leads_decision(lab):
+    seal = "/var/lib/rancher/rke2-acceptance/seal"
+    lab.on(SECOND, f"rke2-killall.sh && mv {SERVER_DIR}/db {SERVER_DIR}/db.sealed-run1")
+    lab.on(SECOND, f"mkdir -p {seal} && touch {seal}/sealed-run1")
+    assert "db.sealed-run1/etcd" in lab.step("status").text
+    assert '--replace="run1' in lab.before(accepted=WITHOUT_API).failures["attempt"]
+    lab.begin(accepted=WITHOUT_API, replaced={"run1": "option 2"})
+    lab.finish()
+    assert lab.on(SECOND, f"ls {seal}") == ""
+    assert "db.sealed-run1/etcd" in lab.step("status").text
+
+
+@pytest.mark.parametrize("lab", ["single-server", "split-roles", "hardened"], indirect=True)
+def test_other_layouts_are_restored(lab):
+    lab.begin()
+    lab.finish()

@@ -1,5 +1,6 @@
 """What a restore prints, and what it does to the earlier verdicts."""
 
+import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from rke2_acceptance.report.layout import format_cards
 from rke2_acceptance.restore.actions import NodeCommand
 from rke2_acceptance.restore.attempt import Attempt, Workspace
 from rke2_acceptance.restore.commands import CommandFormatter
+from rke2_acceptance.restore.scripts import read_script
 from rke2_acceptance.restore.state import Observation
 from selftests.health.harness import load_example
 
@@ -45,3 +47,11 @@ def test_no_command_is_redacted_wrapped_or_left_out(tmp_path, has_password):
 )
 def test_what_stays_done_after_a_restore(gate_id, survives):
     assert gates.get_rules(gate_id).survives_gated_restore(gates.get_gate(gate_id)) is survives
+
+
+def test_the_sudo_wrapper_passes_the_input_on_if_no_password_is_needed(tmp_path):
+    (tmp_path / "ssh").write_text('#!/bin/sh\n[ "$1" = -n ] || { echo "$*"; cat; }\n')
+    (tmp_path / "ssh").chmod(0o755)
+    argv = ["/bin/bash", "-c", read_script("ssh-sudo.sh"), "", "-F", "config", "a", "sudo", "sh"]
+    output = subprocess.check_output(argv, input=b"file", env={"PATH": f"{tmp_path}:/usr/bin:/bin"})
+    assert output == b"-F config a sudo sh\nfile"

@@ -288,7 +288,7 @@ H10.quorum:
   limit: More than half of the members must run.
   repair: >-
     Start the stopped members again. Do not remove a member or reset the cluster. If a majority is
-    lost for good, restore a snapshot with `rke2-acceptance restore`.
+    lost for good, see `rke2-acceptance restore --help`.
 
 H10.member:
   policy: [caused-by-restart]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib.util
 import re
 import shlex
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -26,6 +27,7 @@ from rke2_acceptance.report.command import main as applylog
 from rke2_acceptance.session.commands import launcher
 from selftests.project.commands import PAGES, find_commands, find_commands_in_blocks
 from selftests.project.tree import ROOT
+from selftests.restore.harness import RestoreLab
 from selftests.session.suite import WETOPI, log_lines, suite
 
 GUIDE: Final = ROOT / "docs" / "runbook" / "bringing-up.md"
@@ -114,6 +116,10 @@ def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
             build_lab_parser().parse_args(lab_arguments)
         case ["log" | "status", *_]:
             assert dispatch._dispatch([*arguments, f"--reports={reports}"]) == EXIT_NO_LOG
+        case ["backup", *_, "--token-file=saved-token"]:
+            with closing(RestoreLab(tmp_path)) as lab:
+                words = [word.replace("SNAPSHOT", str(lab.snapshot)) for word in arguments[:-1]]
+            assert dispatch._dispatch([*words, f"--token-file={lab.token}"]) == 0
         case _:
             assert dispatch._dispatch(arguments) == 0
 

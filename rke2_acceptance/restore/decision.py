@@ -43,7 +43,7 @@ def choose_next(
         normal_start: Whether the lead has just chosen to start the server after a failed reset.
     """
     decisions = _Restore(cluster, attempt, observation, normal_start).list_decisions()
-    return next(filter(None, decisions), Done())
+    return next(filter(None, decisions), None) or Done()
 
 
 @dataclass(frozen=True)

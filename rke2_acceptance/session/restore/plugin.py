@@ -21,6 +21,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report.advice import parse_target_options
+from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.restore.attempt import Attempt, Workspace
 from rke2_acceptance.restore.commands import CommandFormatter
 from rke2_acceptance.restore.context import RestoreContext, RestoreRequest, RestoreRun
@@ -32,7 +33,7 @@ from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, RUN, SELECTED
 from rke2_acceptance.transport.ssh.export import format_ssh_config
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.procedure.procedure import Task
@@ -60,7 +61,9 @@ def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, objec
         config.stash[COMMAND_FAILED] = not may_go_on
         if may_go_on:
             session.testsfailed = 0
-            commands = [line for record in run.records for line in record.facts.get(COMMANDS, ())]
+            commands = [
+                line for record in run.records for line in as_list(record.facts.get(COMMANDS))
+            ]
             config.hook.rke2_restore_step_passed(config=config, commands=commands)
     return result
 
@@ -84,7 +87,8 @@ def _prepare_step(session: pytest.Session) -> None:
         item = items[declared.test]
         del item.stash[marks.CUSTOM_CHECK]
         item.stash[marks.GATE] = task.gate
-        item.stash[marks.ADMIT] = partial(_admit, config, task)
+        admit: Callable[[], None] = partial(_admit, config, task)
+        item.stash[marks.ADMIT] = admit
         session.items.append(item)
     config.stash[SELECTED_ITEMS] = list(session.items)
     config.hook.rke2_restore_step_starting(

@@ -42,8 +42,10 @@ def choose_next(
         observation: The present state of the nodes.
         normal_start: Whether the lead has just chosen to start the server after a failed reset.
     """
-    decisions = _Restore(cluster, attempt, observation, normal_start).list_decisions()
-    return next(filter(None, decisions), None) or Done()
+    for decision in _Restore(cluster, attempt, observation, normal_start).list_decisions():
+        if decision:
+            return decision
+    return Done()
 
 
 @dataclass(frozen=True)

@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 
 def choose_way_back(attempt: Attempt, observation: Observation) -> Decision:
     """Return what to do next to leave the nodes as they were before the attempt."""
-    return next(filter(None, _list_decisions(attempt, observation)), None) or Done()
+    for decision in _list_decisions(attempt, observation):
+        if decision:
+            return decision
+    return Done()
 
 
 def _list_decisions(attempt: Attempt, observation: Observation) -> Iterator[Decision | None]:

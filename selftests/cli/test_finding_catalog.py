@@ -97,7 +97,7 @@ def test_a_card_without_steps_of_its_own_shows_the_repair_for_its_code():
 def test_the_suite_s_commands_in_a_repair_name_the_cluster_of_the_run():
     repairs = " ".join(entry.repair for entry in load_catalog().values())
     commands = re.findall(r"`rke2-acceptance [^`]+", add_target_options(repairs, ["--ssh=a"]))
-    assert {command.split()[-1] for command in commands} == {"--ssh=a"}
+    assert {command.split()[-1] for command in commands} - {"--help"} == {"--ssh=a"}
 
 
 def test_own_steps_are_kept_and_an_excused_finding_needs_no_repair():

@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from machines.__main__ import _build_parser as build_machines_parser
-from machines.faults import FAULTS
+from machines.faults import FAULTS_OF_BOTH_MODES
 from rke2_acceptance.cli import dispatch
 from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.components.preconditions.proxmox import require_inaccessible_vms_attested
@@ -147,7 +147,7 @@ def test_python_module_accepts_its_arguments(command, tmp_path):
         build_lab_parser().parse_args(arguments)
     elif module == "machines" and arguments:
         faults = getattr(build_machines_parser().parse_args(arguments), "fault", [])
-        fault_names = {fault.name for fault in FAULTS}
+        fault_names = {fault.name for fault in FAULTS_OF_BOTH_MODES}
         assert set([faults] if isinstance(faults, str) else faults) <= fault_names
 
 

@@ -38,7 +38,6 @@ from rke2_acceptance.report.pages import evidence, observations, sections
 from rke2_acceptance.report.pages.phases import format_phase_names, list_phase_entries
 from rke2_acceptance.report.pages.sections import RunHistory
 from rke2_acceptance.report.rolls import (
-    RollTimeline,
     format_progress,
     format_roll_title,
     get_roll_advice,
@@ -167,7 +166,6 @@ def get_jinja_environment() -> jinja2.Environment:
         format_count,
         parse_timestamp,
         CardStatus,
-        RollTimeline,
         format_duration,
         format_progress,
         format_roll_title,

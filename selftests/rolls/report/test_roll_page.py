@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.state import history
 from rke2_acceptance.report import console, run_summary
 from rke2_acceptance.report.pages import templating
 from rke2_acceptance.report.pages.sections import RunHistory
-from rke2_acceptance.report.rolls import RollTimeline
+from rke2_acceptance.report.roll_timeline import RollTimeline
 from selftests.rolls.report.builders import NODES, OLD, TARGET, RollLog, build_long_roll
 
 MARKUP = "<script>alert(1)</script>\x1b[2J"

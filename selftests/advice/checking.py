@@ -68,7 +68,8 @@ def _check_reruns(screen, records):
             (command,) = commands_in(rerun[1])
             assert not command.gates or failed & {gate.id for gate in command.gates}, screen
             has_steps = re.search(r"(?m)^  (diagnose|fix|next) +1\. ", card)
-            assert command.attested or "\n  first " in card or has_steps, screen
+            needs_no_repair = command.attested or "interrupted by " in card.partition("\n")[0]
+            assert needs_no_repair or "\n  first " in card or has_steps, screen
 
 
 def _check_next_step(reports, log, records):

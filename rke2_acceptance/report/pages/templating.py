@@ -37,6 +37,7 @@ from rke2_acceptance.report.left_out import (
 from rke2_acceptance.report.pages import evidence, observations, sections
 from rke2_acceptance.report.pages.phases import format_phase_names, list_phase_entries
 from rke2_acceptance.report.pages.sections import RunHistory
+from rke2_acceptance.report.roll_timeline import RollTimeline
 from rke2_acceptance.report.rolls import (
     format_progress,
     format_roll_title,
@@ -166,6 +167,7 @@ def get_jinja_environment() -> jinja2.Environment:
         format_count,
         parse_timestamp,
         CardStatus,
+        RollTimeline,
         format_duration,
         format_progress,
         format_roll_title,

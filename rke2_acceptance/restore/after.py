@@ -58,6 +58,9 @@ def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
         elif state.settings.has_server_drop_in:
             hint = Fix(f"remove {state.settings.config_file}.d/{scripts.SERVER_DROP_IN}")
             yield Finding("`server` has not been put back", where=name, hint=hint)
+    for name in observation.objects.absent_nodes if observation.objects else ():
+        if not observation.list_marked(ctx.attempt.id, f"deleted-{name}"):
+            yield Finding("is gone, but its Node has not been deleted", where=name, hint=_RUN_NEXT)
 
 
 def check_one_etcd_cluster(ctx: RestoreContext) -> Iterator[Finding]:
@@ -108,6 +111,7 @@ def check_journal_since_start(ctx: RestoreContext, node: Node) -> Findings:
 def check_new_snapshot(ctx: RestoreContext) -> Findings:
     """Return findings unless a server has a complete snapshot of the restored cluster."""
     files = ctx.query(SnapshotFiles)
+    hint = Fix(f"on {ctx.attempt.server}: sudo rke2 etcd-snapshot save")
     for node in get_running_cluster(ctx).etcd_nodes:
         started_at = ctx.observation.nodes[node.name].started_at
         recent = {
@@ -121,11 +125,11 @@ def check_new_snapshot(ctx: RestoreContext) -> Findings:
             continue
         path = max(recent, key=recent.__getitem__)
         ctx.facts["snapshot"] = {"node": node.name, "path": path}
-        if path.endswith(".zip"):
-            observed = "the new snapshot is compressed; check it with `backup verify`"
-            return (Finding(observed, level=Level.WARN),)
-        return check_snapshot_intact(files.file_details(node.name, path), node.name, path)
-    hint = Fix(f"on {ctx.attempt.server}: sudo rke2 etcd-snapshot save")
+        if not path.endswith(".zip"):
+            return check_snapshot_intact(files.file_details(node.name, path), node.name, path)
+        if files.is_archive_intact(node.name, path):
+            return ()
+        return (Finding("the new snapshot is truncated or corrupt", where=node.name, hint=hint),)
     return (Finding("no snapshot was taken since the restore", hint=hint),)
 
 
@@ -144,15 +148,19 @@ def check_rollback_holds(ctx: RestoreContext) -> Iterator[Finding]:
 
 
 def check_no_server_left_off(ctx: RestoreContext) -> Iterator[Finding]:
-    """Yield a finding for each server that is still off and may have its old database."""
+    """Yield a finding for each node that is still off. An agent fails only a rollback."""
     for node in ctx.cluster.nodes:
         if node.name not in ctx.attempt.off or node.name in ctx.attempt.destroyed:
             continue
         if node in ctx.cluster.workers:
-            yield Finding(f"{node.name} was left out; restart RKE2 there", level=Level.WARN)
-            continue
+            problem = "the newer version" if ctx.attempt.version else "the start guard"
+            level = Level.FAIL if ctx.attempt.version else Level.WARN
+        else:
+            problem = "its old database"
+            level = Level.FAIL
         yield Finding(
-            f"{node.name} is still off, and may have its old database",
+            f"{node.name} is still off, and may have {problem}",
+            level=level,
             hint=f"boot it alone, with RKE2 disabled, and add `--back={node.name}` to `next`\n"
             f'if it is wiped, add `--destroyed="{node.name}: HOW" --authorize=NAME` to `after`',
         )
@@ -186,4 +194,8 @@ def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
     for check_id in _WORKLOAD_CHECKS:
         health = HealthContext.without_history(cluster, ctx.client, check_id)
         findings = registry.run_health_check(replace(health, now=now, skipped=ctx.attempt.off))
-        yield from (finding for finding in findings if finding.level is not Level.WARN)
+        yield from (
+            finding
+            for finding in findings
+            if finding.level is not Level.WARN and finding.where not in ctx.attempt.destroyed
+        )

@@ -185,7 +185,10 @@ class _Restore:
             if "db/etcd" in state.files or "saved" in state.markers
             if state.name not in self.observation.saved
         ]
-        note = f"If a disk cannot be read: {conditions.format_acceptance_hint('unsaved')}."
+        note = (
+            "If a disk cannot be read, copy the others first. Then, "
+            f"{conditions.format_acceptance_hint('unsaved')}, which waives every missing copy."
+        )
         title = "Copy the stopped databases to this workstation"
         return build_action(title, unsaved, "save-database", note=note)
 
@@ -317,6 +320,9 @@ class _Restore:
             yield build_action(title, [first], "start", *arguments)
         if findings := tuple(self._check_one_restored_cluster()):
             yield Stop(findings, has_failed=True)
+        if first.is_unit_stopped and not first.has_database:
+            finding = Finding("the restored database is gone", where=first.name)
+            yield Stop((finding,), has_failed=True)
         started = self.list_marked("started")
         stopped = [state for state in started if state.is_unit_stopped and state.has_open_attempt]
         yield build_action("Start RKE2 again where it has stopped", stopped, "start-again")

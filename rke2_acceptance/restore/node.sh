@@ -104,8 +104,13 @@ run_installer() {
 }
 # The arguments are a directory and the names in it.
 save_archive() {
-    mkdir -p "$KEPT" && tar -h -c -f "$KEPT/present.tar" -C "$@" &&
-        mark saved "$(digest_of "$KEPT/present.tar")"
+    mkdir -p "$KEPT" || exit
+    if ! tar -h -c -f "$KEPT/present.tar" -C "$@"; then
+        # A partial archive may have filled the disk, and then no step could leave its marker.
+        rm -f "$KEPT/present.tar"
+        exit 1
+    fi
+    mark saved "$(digest_of "$KEPT/present.tar")"
 }
 # RKE2 may exit 0 without having saved anything, so this looks for the file.
 take_snapshot() {
@@ -324,6 +329,7 @@ step_start_again() {
     require_open
     step_may_start
     unit_property ActiveState | grep -qxE "inactive|failed" || refuse "RKE2 is running"
+    mark restarted "$(date +%s)"
     start_unit
 }
 

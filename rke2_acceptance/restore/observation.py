@@ -323,6 +323,7 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
     if not all(map(get_text, ("end", "unit", "now", "machine"))):
         raise ParseError("it is incomplete")
     now = get_number("now")
+    last_start = get_number("restarted", get_number("started", now))
     is_guard_loaded = scripts.GUARD_FILE in " ".join(lines["drop-ins"])
     return NodeState(
         node,
@@ -345,7 +346,7 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
         reset_age=now - get_number("reset", now),
         reset_status=get_number("reset-status") if lines["reset-status"] else None,
         started_at=get_number("started"),
-        start_age=min(now - get_number("started", now), get_number("uptime", now)),
+        start_age=min(now - last_start, get_number("uptime", now)),
         members=_parse_members(cluster, "".join(lines["members"])),
     )
 

@@ -78,7 +78,7 @@ class NodeState:
         drill_markers: The markers of a restore drill that has not finished.
         reset_age: The seconds since the reset began.
         started_at: When the printed start was run, in seconds on the node's clock.
-        start_age: The seconds since that start, or since the node's boot if that is later.
+        start_age: The seconds since the latest printed start or boot.
         uid: The UID of kube-system according to the node's own API server.
     """
 

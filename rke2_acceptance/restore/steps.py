@@ -91,6 +91,7 @@ def require_way_back(ctx: RestoreContext) -> None:
             replaces=records[0].replaces,
             installer_file=str(ctx.run.workspace.path / INSTALLER_FILE),
             off=ctx.attempt.off,
+            destroyed=ctx.attempt.destroyed,
         )
     if ctx.request.installer:
         ctx.attempt.installer_file = str(ctx.request.installer)

@@ -74,16 +74,28 @@ def _check_way_back_exists(attempt: Attempt, observation: Observation) -> Iterat
     involved = observation.list_marked(attempt.id, "record")
     markers = {marker for state in involved for marker in state.markers}
     first = observation.nodes.get(attempt.server)
+    hint = "`rke2-acceptance restore next` shows the way forward"
     if attempt.has_reset or markers & {"reset", "started"}:
         reason = "the reset has begun"
     elif attempt.replaces and involved:
         reason = f"this attempt has taken over from {', '.join(attempt.replaces)}"
     elif first and first.record.id != attempt.id and "stopped" in markers:
         reason = f"{first.name} no longer has the attempt, and may have been reset"
+    elif first is None and attempt.server not in attempt.destroyed and _is_reset_due(involved):
+        reason = f"{attempt.server} is off, and may have been reset"
+        hint = (
+            f"boot it, and add `--back={attempt.server}`\n"
+            f'if it is wiped, add `--destroyed="{attempt.server}: HOW" --authorize=NAME`'
+        )
     else:
         return
-    hint = "`rke2-acceptance restore next` shows the way forward"
     yield Finding(f"there is no way back, because {reason}", hint=hint)
+
+
+def _is_reset_due(states: list[NodeState]) -> bool:
+    """Return whether the nodes have got far enough for the reset to be printed, uncancelled."""
+    markers = {marker for state in states for marker in state.markers}
+    return "set-aside" in markers and "cancelled" not in markers
 
 
 def _lacks_database(state: NodeState) -> bool:

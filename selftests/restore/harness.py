@@ -9,6 +9,7 @@ import selectors
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from importlib import import_module
+from unittest.mock import patch
 
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
@@ -21,6 +22,7 @@ from rke2_acceptance.lab.model import provision
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import parse_client_identity
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.server import Lab, LabSettings
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
@@ -121,10 +123,13 @@ class StepResult:
 class RestoreLab:
     """A cluster, a snapshot of it on the workstation, and an operator."""
 
-    def __init__(self, directory, example=None):
+    def __init__(self, directory, example=None, seed=b"restore"):
         self.directory = directory
         played = load_example(example) if example else None
-        lab = Lab(LabSettings(directory, (), 4, Phase.G, cluster=played))
+        # The seed decides, among other things, which server is etcd's leader.
+        fixed_seed = replace(Seed.load_or_create(directory), value=seed)
+        with patch.object(Seed, "load_or_create", return_value=fixed_seed):
+            lab = Lab(LabSettings(directory, (), 4, Phase.G, cluster=played))
         self.cluster = load_inventory(lab.write_inventory_only())
         self.set_limits(journal_quiet=0.0, peer_rejoin=3600.0, cluster_reset=3600.0)
         self.world = lab.world
@@ -176,6 +181,11 @@ class RestoreLab:
         status, streams = self.run_shell(host, command)
         assert status == 0, streams.err
         return streams.out.decode()
+
+    def disconnect(self, host):
+        """Take a host off the network, and let the other servers elect a leader."""
+        self.call(setattr, self.world.hosts[host], "link", LinkState.DOWN)
+        self.pass_time()
 
     def destroy_data(self, *servers):
         for server in servers:

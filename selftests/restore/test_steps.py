@@ -9,6 +9,7 @@ from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome, RejoinOutcome
 from rke2_acceptance.restore.attempt import Workspace
+from rke2_acceptance.restore.scripts import STATE_DIR
 from selftests.restore.harness import (
     AGENT,
     CONFIG,
@@ -27,7 +28,7 @@ EVERYTHING = dict.fromkeys(("snapshot", "identity", "copy", "loss", "version"), 
 def test_a_bad_file_a_wrong_token_and_another_cluster_cannot_be_accepted(lab, tmp_path):
     lab.begin()
     (tmp_path / "other").mkdir()
-    with closing(RestoreLab(tmp_path / "other")) as other:
+    with closing(RestoreLab(tmp_path / "other", seed=b"other")) as other:
         foreign = {"snapshot": str(other.snapshot), "token_file": other.token}
     assert "another cluster" in lab.before(accepted=EVERYTHING, **foreign).failures["identity"]
     assert "token" in lab.before(accepted=EVERYTHING, token_file=other.token).failures["snapshot"]
@@ -75,20 +76,68 @@ def test_abandon_does_not_release_a_server_that_would_found_a_cluster(lab):
     assert "stays guarded" in lab.advance(step="abandon").failures["action"]
 
 
-def test_a_server_that_is_off_must_be_silent_and_must_rejoin_or_be_destroyed(lab):
+def test_a_server_that_is_off_must_be_silent_and_must_rejoin(lab):
     options = {"off": {THIRD: "unplugged"}, "accepted": WITHOUT_API}
     assert "declared off, but answers" in lab.before(**options).failures["nodes"]
-    lab.world.hosts[THIRD].link = LinkState.DOWN
+    lab.disconnect(THIRD)
     assert "--off=" in lab.before().failures["nodes"]
     lab.begin(**options)
     assert not lab.advance().failures
     assert list(lab.step("after").failures) == ["complete"]
-    assert not lab.step("after", destroyed={THIRD: "shredded"}, authorized_by="Lead").failures
     lab.world.hosts[THIRD].link = LinkState.UP
     assert "declared off, but answers" in lab.step("next").failures["action"]
     lab.obey(lab.step("next", back=(THIRD,)))
     lab.finish()
     assert len(lab.world.etcd[0].members) == 3
+
+
+def test_the_node_of_a_destroyed_server_is_deleted(lab):
+    lab.disconnect(THIRD)
+    lab.begin(off={THIRD: "unplugged"}, accepted=WITHOUT_API)
+    lab.advance()
+    after = lab.step("after", destroyed={THIRD: "shredded"}, authorized_by="Lead")
+    assert "its Node has not been deleted" in after.failures["steps"]
+    lab.obey(lab.advance(until="delete-node"))
+    after = lab.step("after")
+    assert after.headline == "The cluster is restored."
+    assert "not registered" not in after.text
+
+
+def test_a_colleague_cannot_abandon_while_a_server_that_may_be_reset_is_off(lab, tmp_path):
+    lab.begin()
+    lab.obey(lab.advance(until="reset"))
+    lab.disconnect(FIRST)
+    lab.workspace = Workspace(tmp_path / "colleague")
+    options = {"off": {FIRST: "no power"}, "authorized_by": "Lead"}
+    assert "may have been reset" in lab.step("abandon", **options).failures["action"]
+    assert lab.step("abandon", destroyed={FIRST: "burnt"}, **options).commands
+
+
+def test_a_rollback_is_incomplete_while_an_agent_is_off(lab):
+    lab.disconnect(AGENT)
+    install_rke2(lab.world, lab.world.hosts[SECOND], "v1.37.1+rke2r1")
+    lab.begin(is_rollback=True, off={AGENT: "unplugged"})
+    lab.advance()
+    assert "the newer version" in lab.step("after").failures["complete"]
+
+
+def test_a_second_start_has_its_own_timeout_and_needs_the_database(lab):
+    attempt_id = lab.begin()
+    lab.obey(lab.advance(until="start"))
+    lab.on(FIRST, f"rke2-killall.sh && echo 1 > {STATE_DIR}/{attempt_id}/started")
+    assert lab.try_command(lab.step("next").commands[0])[0] == 0
+    assert "do nothing until" in lab.step("next").failures["action"]
+    lab.pass_time()
+    lab.destroy_data(FIRST)
+    assert "the restored database is gone" in lab.step("next").failures["action"]
+
+
+def test_a_damaged_archive_is_not_the_new_snapshot(lab):
+    lab.begin()
+    lab.advance()
+    snapshots = f"{SERVER_DIR}/db/snapshots"
+    lab.on(FIRST, f"rm -f {snapshots}/* && echo damaged > {snapshots}/new.zip")
+    assert "truncated or corrupt" in lab.step("after").failures["backup"]
 
 
 def test_a_rotated_token_is_replaced_but_not_an_agents_own(lab):

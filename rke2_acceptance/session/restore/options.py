@@ -43,5 +43,5 @@ OPTIONS_BY_STEP: Final = {
     "next": ("--accept", "--off", "--back", "--destroyed", "--no-wait"),
     "status": (),
     "after": ("--accept", "--off", "--destroyed", "--no-wait"),
-    "abandon": ("--off", "--back", "--installer"),
+    "abandon": ("--off", "--back", "--destroyed", "--installer"),
 }

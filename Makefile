@@ -3,9 +3,9 @@
 PYTHON ?=
 python := .venv/bin/python
 selftests = $(python) -m pytest selftests --dist=worksteal $(if $(JUNIT),--junitxml='$(JUNIT)')
-# More workers than cores pay off, because many selftests wait for the lab. The long ones wait most.
+# More workers than cores pay off, because many selftests wait for the lab.
 quick_workers := -n 4
-long_workers := -n 6
+long_workers := -n 4
 
 # Keep bytecode files, or every process would recompile the suite and rewrite its assertions.
 unexport PYTHONDONTWRITEBYTECODE

@@ -78,7 +78,10 @@ def _check_next_step(reports, log, records):
     if step.command is None or step.first or not step.command.gates or log.open_undos:
         return
     stuck = {
-        record.gate for record in records if record.verdict in {*FAILING_VERDICTS, Verdict.BLOCKED}
+        record.gate
+        for record in records
+        if record.verdict in {*FAILING_VERDICTS, Verdict.BLOCKED}
+        and not record.summary.startswith("interrupted by ")
     }
     due = {
         gate_status.gate.id

@@ -2,10 +2,8 @@
 
 PYTHON ?=
 python := .venv/bin/python
-selftests = $(python) -m pytest selftests --dist=worksteal $(if $(JUNIT),--junitxml='$(JUNIT)')
 # More workers than cores pay off, because many selftests wait for the lab.
-quick_workers := -n 4
-long_workers := -n 4
+selftests = $(python) -m pytest selftests -n 4 --dist=worksteal $(if $(JUNIT),--junitxml='$(JUNIT)')
 
 # Keep bytecode files, or every process would recompile the suite and rewrite its assertions.
 unexport PYTHONDONTWRITEBYTECODE
@@ -31,19 +29,19 @@ types: .venv/.stamp ## check types with mypy in strict mode
 	@.ci/step 'mypy: strict' $(python) -m mypy
 
 test: .venv/.stamp ## run the quick selftests, which need only Python
-	@.ci/step 'selftests' $(selftests) $(quick_workers) -m 'not external and not thorough'
+	@.ci/step 'selftests' $(selftests) -m 'not external and not thorough'
 
 thorough: .venv/.stamp ## run the long selftests: every drill scenario, and runs that are killed at every step
-	@.ci/step 'thorough selftests' $(selftests) $(long_workers) -m 'thorough and not external'
+	@.ci/step 'thorough selftests' $(selftests) -m 'thorough and not external'
 
 external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible, uv, promtool or systemd
-	@.ci/step 'external selftests' $(selftests) $(quick_workers) -m external
+	@.ci/step 'external selftests' $(selftests) -m external
 
 test-rest: .venv/.bench ## run the long and the external selftests in one session
-	@.ci/step 'long and external selftests' $(selftests) $(long_workers) -m 'thorough or external'
+	@.ci/step 'long and external selftests' $(selftests) -m 'thorough or external'
 
 test-ci: .venv/.bench ## run the part of test-rest that fits into CI's time
-	@.ci/step 'a sample of the long and external selftests' $(selftests) $(long_workers) -m '(thorough or external) and not extended'
+	@.ci/step 'a sample of the long and external selftests' $(selftests) -m '(thorough or external) and not extended'
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines

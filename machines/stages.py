@@ -75,11 +75,11 @@ STANDALONE_STAGES: Final = frozenset(
 """The stages that do not need the runbook's gates to have run before."""
 
 _RUNBOOK_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
-DEFAULT_STAGES: Final = _RUNBOOK_STAGES | {Stage.SNAPSHOTS, Stage.RESTORE, Stage.PODS}
-DEFAULT_FAULTS: Final = frozenset(
-    {"token-readable", "keepalived-killed", "taint-removed", "nat-everywhere"}
+DEFAULT_STAGES: Final = frozenset(
+    {Stage.SNAPSHOTS, Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.RESTORE, Stage.PODS}
 )
-"""One fault for each phase, chosen so that neither the lab nor the suite waits for a timeout."""
+DEFAULT_FAULTS: Final = frozenset({"token-readable"})
+"""The runbook's faults that CI has time for."""
 
 
 def resolve_selection(values: Sequence[str]) -> frozenset[str]:

@@ -32,6 +32,7 @@ def test_repeated_hostile_text_takes_linear_time(unit):
 @settings(deadline=None, max_examples=4)
 @given(st.lists(st.sampled_from(HOSTILE), min_size=2, max_size=6).map("".join))
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_a_megabyte_of_mixed_hostile_text_is_finished(unit):
     text = (unit * (1_000_000 // len(unit) + 1))[:1_000_000]
     assert len(redact(text)) <= len(text) * 4

@@ -35,6 +35,8 @@ LIMITS = {
     "sampler_baseline": 0.1,
     # This lab shares its process with the test, and can stall for seconds on a busy machine.
     "sampler_request": 6.0,
+    # Each sample costs that lab a TLS handshake. More of them would pile up while it stalls.
+    "sampler_interval": 0.6,
     "vip_holds": 0.05,
     "vip_poll": 0.03,
     "reconnect_backoff": 0.1,

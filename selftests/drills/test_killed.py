@@ -37,6 +37,7 @@ def test_after_sigkill_the_node_restores_itself_and_the_next_run_reports_it(tmp_
         assert lab.eventually(lab.unhealthy) == []
 
 
+@pytest.mark.extended
 def test_a_snapshot_may_be_killed_at_any_step(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         for at in count(1):
@@ -53,6 +54,7 @@ def test_a_snapshot_may_be_killed_at_any_step(tmp_path):
 
 
 @pytest.mark.parametrize("gate", ["C.5", "C.6"])
+@pytest.mark.extended
 def test_a_signal_triggers_the_undo_immediately(tmp_path, gate):
     with lab_and_runners(tmp_path) as (lab, runners):
         step_numbers = kinds(runners, gate)
@@ -78,6 +80,7 @@ def test_a_signal_triggers_the_undo_immediately(tmp_path, gate):
 
 
 @pytest.mark.parametrize("gate", ["C.5", "C.6"])
+@pytest.mark.extended
 def test_after_a_short_cut_the_undo_takes_a_new_connection(tmp_path, gate):
     with lab_and_runners(tmp_path) as (lab, runners):
         step_numbers = kinds(runners, gate)
@@ -93,6 +96,7 @@ def test_after_a_short_cut_the_undo_takes_a_new_connection(tmp_path, gate):
             runners.verify()
 
 
+@pytest.mark.extended
 def test_after_a_long_cut_the_timer_restores_the_node(tmp_path):
     # The timer must not fire before the cut, and the run waits as long as the timer.
     with lab_and_runners(tmp_path, undo_failover=10.0) as (lab, runners):

@@ -87,6 +87,7 @@ def number_steps(lab, runners):
     return {title: number for number, title in enumerate(titles, start=1)}
 
 
+@pytest.mark.extended
 def test_after_sigkill_the_stop_stays_active_and_a_read_only_run_deletes_nothing(tmp_path):
     with phase_g_lab(tmp_path) as (lab, runners):
         for at in count(1):

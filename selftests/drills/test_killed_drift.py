@@ -60,6 +60,7 @@ def steps(lab, runners):
     yield from kinds(runners, GATE).items()
 
 
+@pytest.mark.extended
 def test_after_sigkill_the_next_run_reverts_the_edit_without_self_heal(tmp_path):
     with phase_g_lab(tmp_path) as (lab, runners):
         leftover_edits = 0
@@ -100,6 +101,7 @@ def test_a_later_change_by_someone_else_is_not_reverted(tmp_path):
         assert data(lab)["region"] == "sbg"
 
 
+@pytest.mark.extended
 def test_after_a_signal_the_edit_is_reverted_immediately(tmp_path):
     with phase_g_lab(tmp_path) as (lab, runners):
         for number, (step, at) in enumerate(steps(lab, runners)):

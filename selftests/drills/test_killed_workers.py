@@ -26,6 +26,7 @@ def cordon(world, name, *, wanted):
 
 @pytest.mark.parametrize("first", [1, 2])
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
+@pytest.mark.extended
 def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(tmp_path, gate, first):
     with workers(tmp_path) as (lab, runners):
         killed = ""
@@ -50,6 +51,7 @@ def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(tmp_path,
         assert lab.eventually(lab.unhealthy) == []
 
 
+@pytest.mark.extended
 def test_the_next_run_undoes_a_drain_at_once_and_nothing_else(tmp_path):
     with workers(tmp_path) as (lab, runners):
         for step, at in kinds(runners, "W-1").items():
@@ -110,6 +112,7 @@ def test_after_a_signal_the_worker_is_brought_back_at_once(tmp_path, gate):
 
 
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
+@pytest.mark.extended
 def test_after_a_short_cut_the_drill_goes_on_or_is_undone(tmp_path, gate):
     with workers(tmp_path) as (lab, runners):
         for step, at in _changes(kinds(runners, gate)):

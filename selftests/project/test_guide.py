@@ -187,6 +187,7 @@ def test_the_guide_saves_the_tofu_plan_where_the_inventory_expects_it():
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_following_the_guide_completes_the_definition_of_done(tmp_path, capsys):
     """Run the guide's commands from phase 0 to G, in order, on one embedded cluster."""
     for template in list_guide_runs():

@@ -102,6 +102,7 @@ def test_the_gate(checkout, tmp_path):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_the_gate_of_a_roll(checkout, tmp_path):
     opened = checkout("upgrade", "before", "--to=v1.36.4+rke2r1")
     assert opened.returncode == 0, opened.stdout + opened.stderr
@@ -131,6 +132,7 @@ def add_built_in_check(root):
 
 @pytest.mark.thorough
 @pytest.mark.usefixtures("checkout")
+@pytest.mark.extended
 def test_the_built_in_check_passes_the_selftests_that_list_checks_codes_and_imports(tmp_path):
     add_built_in_check(tmp_path)
     files = [

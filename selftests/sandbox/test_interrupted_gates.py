@@ -67,6 +67,7 @@ def number_steps(runners):
     return {title: number for number, title in enumerate(titles, start=1)}
 
 
+@pytest.mark.extended
 def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path):
     with start_lab(tmp_path) as (lab, runners):
         populate(lab)
@@ -107,6 +108,7 @@ def test_after_a_signal_all_is_removed_at_once(tmp_path):
             runners.verify()
 
 
+@pytest.mark.extended
 def test_a_short_disconnect_does_not_prevent_the_removal(tmp_path):
     with start_lab(tmp_path, trial_removal=5.0) as (lab, runners):
         for kind, at in number_steps(runners).items():
@@ -134,6 +136,7 @@ def test_leftovers_of_a_long_disconnect_are_reported_and_removed_by_the_next_run
         assert list_runs_with_namespaces(lab) == []
 
 
+@pytest.mark.extended
 def test_a_run_that_is_alive_keeps_its_objects(tmp_path):
     (tmp_path / "other").mkdir()
     with start_lab(tmp_path) as (lab, runners):

@@ -28,6 +28,7 @@ CAUSES = {
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+@pytest.mark.extended
 def test_a_scenario_is_stopped_at_its_gate(path, tmp_path):
     ((gate, verdict),) = load_scenario(path).expect.items()
     kind = re.search(r"maintenance before (\S+)", path.read_text())[1]
@@ -51,6 +52,7 @@ def test_a_scenario_is_stopped_at_its_gate(path, tmp_path):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["encryption-key", "replace"])
+@pytest.mark.extended
 def test_a_good_roll_passes_in_separate_processes(kind, tmp_path):
     def run(step, *options):
         result = suite("--lab", f"--reports={tmp_path}", "-m", f"maintenance_{step}", *options)

@@ -77,6 +77,7 @@ def list_steps(runners):
     ]
 
 
+@pytest.mark.extended
 def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path):
     with start_lab(tmp_path) as (lab, runners):
         populate(lab)

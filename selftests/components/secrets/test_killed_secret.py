@@ -35,6 +35,7 @@ def create_customer_secret(lab):
     lab.inside(lambda: lab.world.objects.put(item))
 
 
+@pytest.mark.extended
 def test_after_sigkill_the_next_run_removes_it_and_only_it(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         create_customer_secret(lab)

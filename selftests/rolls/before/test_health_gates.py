@@ -95,6 +95,7 @@ def test_only_an_upgrade_may_start_on_mixed_versions(lab):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_what_a_roll_repairs_does_not_block_it_but_must_be_gone_afterwards(lab):
     lab.apply(fault("certificates-end"))
     assert "H1.expiry" in find_problem(lab)
@@ -131,6 +132,7 @@ def test_a_wrong_clock_of_the_workstation_only_warns_but_that_of_a_node_fails(la
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_a_resumed_before_excuses_the_reserved_node(lab):
     lab.open_roll(gates=["before.health"])
     lab.apply(fault("server-stopped", node="rke-cp03"))

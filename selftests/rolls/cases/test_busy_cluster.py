@@ -50,6 +50,7 @@ def build_activity(apps, rollout_seconds=0):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_every_step_of_a_minor_upgrade_exits_0(player, tmp_path):
     steps = [{"run": "upgrade before --to=v1.37.0+rke2r1", "with": build_activity(BUSY_APPS[0])}]
     for name, apps in zip(NODES, BUSY_APPS, strict=True):

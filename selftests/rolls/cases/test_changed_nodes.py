@@ -31,6 +31,7 @@ def set_original_agents(directory, agents):
     path.write_text(json.dumps(entry))
 
 
+@pytest.mark.extended
 def test_an_upgrade_follows_the_changes_of_the_inventory_and_the_cluster(run, tmp_path):
     run(BEFORE)
     set_original_agents(tmp_path, ["agent-1", "agent-9"])
@@ -40,6 +41,7 @@ def test_an_upgrade_follows_the_changes_of_the_inventory_and_the_cluster(run, tm
     assert "completed, 3 of 3 nodes passed, agent-9 skipped" in text
 
 
+@pytest.mark.extended
 def test_status_names_a_skipped_agent_until_it_runs_the_target(run, tmp_path):
     assert "Did you mean agent-1?" in run(f"{BEFORE} --skip='agent1: repair'", status=4)
     run(f"{BEFORE} --skip='agent-1: repair'")

@@ -38,6 +38,7 @@ def test_the_example_holds_back_the_node_that_has_the_whole_database(player, tmp
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_watch_does_not_complete_a_roll_whose_check_fails(player, tmp_path):
     check = tmp_path / "test_ceph.py"
     check.write_text(

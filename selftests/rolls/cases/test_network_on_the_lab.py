@@ -14,6 +14,7 @@ def blocked(node):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_a_changed_node_whose_overlay_port_is_blocked_fails(player, tmp_path):
     story = {
         "cluster": "ha",
@@ -33,6 +34,7 @@ def test_a_changed_node_whose_overlay_port_is_blocked_fails(player, tmp_path):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_after_tests_the_nodes_that_the_roll_has_not_changed_too(player, tmp_path):
     story = {
         "cluster": "ha",

@@ -29,6 +29,7 @@ def set_concurrency(lab, concurrency):
     lab.apply(lambda world: world.objects.merge("Plan", "system-upgrade", "rke2-agents", patch))
 
 
+@pytest.mark.extended
 def test_a_batch_is_as_large_as_its_plan_allows_and_one_failure_lets_the_others_finish(lab):
     server, first, failing, mate, last = lab.names
     lab.apply_plans()
@@ -53,6 +54,7 @@ def test_a_batch_is_as_large_as_its_plan_allows_and_one_failure_lets_the_others_
     assert [names for names in lab.releases if names][len(batches) :] == [[failing], [last]]
 
 
+@pytest.mark.extended
 def test_watch_follows_a_batch_that_someone_else_performs_and_a_skip_that_comes_later(lab):
     server, first, away, *batch = lab.names
     end = lab.begin("upgrade_watch")

@@ -30,6 +30,7 @@ def assert_withdrawn(lab, status):
     assert lab.lab.lab.world.hosts[server].rke2.binary != TARGET
 
 
+@pytest.mark.extended
 def test_a_pending_pod_is_withdrawn_however_the_run_ends(two_nodes):
     lab = two_nodes
     server = lab.names[0]
@@ -63,6 +64,7 @@ def test_a_pending_pod_is_withdrawn_however_the_run_ends(two_nodes):
     assert_withdrawn(lab, NodeStatus.RESERVED)
 
 
+@pytest.mark.extended
 def test_a_job_that_hits_its_deadline_is_explained_and_the_advice_continues_the_roll(two_nodes):
     lab = two_nodes
     server = lab.names[0]
@@ -86,6 +88,7 @@ def test_a_job_that_hits_its_deadline_is_explained_and_the_advice_continues_the_
     lab.finish(lab.begin("upgrade_watch", "--authorize=Ann"))
 
 
+@pytest.mark.extended
 def test_an_invalid_plan_fails_and_a_closed_window_pauses_without_failing_the_node(two_nodes):
     lab = two_nodes
     lab.apply_plans()

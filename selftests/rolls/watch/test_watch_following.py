@@ -89,6 +89,7 @@ def test_the_node_that_breaks_dns_does_not_pass(two_nodes):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_reboots_are_followed_even_if_the_host_that_keeps_the_roll_is_rebooted(open_roll):
     cluster = load_example("single-server")
     lab = open_roll("--accept=next.outage: announced", example=cluster, kind="reboot")

@@ -57,6 +57,7 @@ def test_a_run_that_is_killed_at_each_step_is_continued_and_never_releases_two_n
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_another_workstation_continues_and_an_expired_authorization_only_pauses(two_nodes):
     lab, (server, agent) = two_nodes, two_nodes.names
     lab.apply_plans()
@@ -82,6 +83,7 @@ def test_another_workstation_continues_and_an_expired_authorization_only_pauses(
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_a_missing_plan_the_latch_and_a_failed_job_each_stop_the_roll(two_nodes):
     lab, server = two_nodes, two_nodes.names[0]
     locks = DrillLocks(lab.lab.cluster, lab.lab.client, {})

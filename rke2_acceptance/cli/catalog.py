@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cli.help import Help, get_text_width, wrap
+from rke2_acceptance.cli.help import Help, wrap
 from rke2_acceptance.cli.selectors import PHASES, find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.gates import (
@@ -35,7 +35,7 @@ from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.run_kinds import RUN_KINDS
-from rke2_acceptance.inventory.text import quote_argument, suggest_names
+from rke2_acceptance.inventory.text import get_terminal_width, quote_argument, suggest_names
 from rke2_acceptance.procedure.procedure import explain_missing_parts
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, ROLL, STATE_TITLE, load_procedure
@@ -317,7 +317,7 @@ def _format_waiver(code: str) -> str:
     until = datetime.now(UTC).date() + _WAIVER_DURATION
     fields = [f"check: {code}", 'object: "*"', "who: Your Name", f"until: {until}"]
     entry = f"    - {{{', '.join(fields)}}}"
-    if len(entry) > get_text_width():
+    if len(entry) > get_terminal_width():
         entry = "    - " + "\n      ".join(fields)
     return f"health:\n  accept:\n{entry}"
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import yaml
 
-from rke2_acceptance.cli.help import Help, format_table, get_text_width
+from rke2_acceptance.cli.help import Help, format_table
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.document import FastSafeLoader
 from rke2_acceptance.inventory.examples import (
@@ -21,7 +21,7 @@ from rke2_acceptance.inventory.examples import (
     list_scenarios,
 )
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.inventory.text import quote_argument
+from rke2_acceptance.inventory.text import get_terminal_width, quote_argument
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -93,7 +93,7 @@ def _format_overview(scenarios: Mapping[str, Path]) -> str:
 
 def _format_table(examples: Mapping[str, Path], summarize: Callable[[Path], str]) -> str:
     rows = ((name, summarize(path)) for name, path in examples.items())
-    return "\n".join(format_table(rows, get_text_width() // 2))
+    return "\n".join(format_table(rows, get_terminal_width() // 2))
 
 
 def _read_first_comment(path: Path) -> str:

@@ -6,18 +6,15 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 from __future__ import annotations
 
 import argparse
-import shutil
 import textwrap
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import get_terminal_width
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-_MIN_WIDTH: Final = 50
-_MAX_WIDTH: Final = 100
 
 
 @dataclass(frozen=True)
@@ -85,12 +82,6 @@ class Help:
         return "\n\n".join("\n".join(lines) for lines in sections if lines)
 
 
-def get_text_width() -> int:
-    """Return the number of columns that text may use."""
-    columns = shutil.get_terminal_size((_MAX_WIDTH, 0)).columns
-    return max(_MIN_WIDTH, min(columns, _MAX_WIDTH))
-
-
 def wrap(text: str, prefix: str = "") -> list[str]:
     """Return the lines of a paragraph, with the prefix before the first and the others below it.
 
@@ -101,7 +92,7 @@ def wrap(text: str, prefix: str = "") -> list[str]:
         return [prefix + text]
     lines = textwrap.wrap(
         text,
-        get_text_width(),
+        get_terminal_width(),
         initial_indent=prefix,
         subsequent_indent=" " * len(prefix),
         break_long_words=False,

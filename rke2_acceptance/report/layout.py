@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-import shutil
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.inventory.text import shorten
+from rke2_acceptance.inventory.text import get_terminal_width, shorten
 from rke2_acceptance.queries.findings import get_hint_label
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import CardStatus
@@ -31,11 +30,6 @@ _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")
 _SSH_COMMAND = re.compile(r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*|sh .*\.sh'?")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
 _WORD = re.compile(r"\S*`[^`]{1,2000}`\S*|\S+")
-
-
-def get_terminal_width() -> int:
-    """Return the terminal's width, limited to between 40 and 100 columns. A pipe has 100."""
-    return max(40, min(100, shutil.get_terminal_size((100, 24)).columns))
 
 
 def wrap_text(

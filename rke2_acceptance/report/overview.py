@@ -13,9 +13,8 @@ from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import LogReader, LogState
 from rke2_acceptance.inventory.installation import UNDISCOVERED_SUFFIX
-from rke2_acceptance.inventory.text import shorten
+from rke2_acceptance.inventory.text import get_terminal_width, shorten
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report import layout
 from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.report.run_summary import build_status_cards
 
@@ -79,7 +78,7 @@ def format_overview(logs: Mapping[str, LogState | None]) -> Iterator[str]:
         state, headline = _describe_state(log)
         yield f"{name:<{width}}  {when:<17}  {state}"
         if headline:
-            yield shorten(f"  {headline}", layout.get_terminal_width())
+            yield shorten(f"  {headline}", get_terminal_width())
 
 
 def _get_last_time(log: LogState | None) -> str:
@@ -91,14 +90,21 @@ def _describe_state(log: LogState | None) -> tuple[str, str]:
     """Return a few words about a cluster, and the headline of its worst problem if it has one."""
     if log is None:
         return "log is broken", ""
+    if log.open_restore:
+        return "a restore is open", ""
     if cards := build_status_cards(log, list_gate_statuses(log)):
         more = f" and {len(cards) - 1} more" if cards[1:] else ""
         return f"{cards[0].label}{more}", f"{cards[0].gate_names}  {cards[0].headline}".strip()
     if log.rolls.find_open():
         return "a roll is open", ""
+    return _describe_last_run(log), ""
+
+
+def _describe_last_run(log: LogState) -> str:
+    """Return a few words about a cluster whose log has no open problem."""
     for run in history.group_by_run(log.lines)[-1:]:
         if run.start and not run.end:
-            return "last run not finished", ""
+            return "last run not finished"
         if run.end and run.end.fields.get("status"):
-            return "last run did not pass", ""
-    return "no open problem", ""
+            return "last run did not pass"
+    return "no open problem"

@@ -171,6 +171,7 @@ def complete_attempt(ctx: RestoreContext) -> None:
     attempt = ctx.attempt
     attempt.is_over = True
     ctx.save()
+    ctx.log_progress()
     ctx.conclude(f"The cluster is restored{f' on {attempt.version}' if attempt.version else ''}.")
     notes = ["Copy the new snapshot off the servers."]
     if ctx.cluster.workers and not attempt.version:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -27,7 +28,7 @@ from rke2_acceptance.rolls.checks.plans import Plan, parse_plans
 from rke2_acceptance.rolls.version import Rke2Version, parse_kubernetes_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.requests import CommandResult
@@ -156,7 +157,8 @@ def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
             where=node.name,
             hint=Fix(f"add `quota-backend-bytes={2 * size}` to `etcd-arg` on every server"),
         )
-    needed = int(size * ctx.limits.free_space_factor)
+    # The present state is saved as a snapshot and then as an archive of that.
+    needed = int(size * ctx.limits.free_space_factor) + 2 * _measure_unsaved_database(ctx, node)
     server_directory = f"{ctx.observation.nodes[node.name].paths.data_dir}/server"
     for directory in (server_directory, f"{server_directory}/db"):
         # On a server that was wiped, only a parent of the directory exists.
@@ -165,6 +167,29 @@ def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
         script = " || ".join(f"df -B1 --output=avail {path} 2>/dev/null" for path in parents)
         free = parse_stdout(_run_as_root(ctx, node, script), parse_available_bytes)
         yield from check_enough_space(free, needed, node.name, directory)
+
+
+def check_present_state_fits(ctx: RestoreContext, servers: Iterable[Node]) -> Iterator[Finding]:
+    """Yield a finding unless the workstation has room for a copy of each server's database."""
+    directory = ctx.attempt.save_directory
+    needed = sum(_measure_unsaved_database(ctx, node) for node in servers)
+    hint = Fix("free some disk space, or name another directory with --save-to=DIR")
+    # The gate `copy` reports a directory that cannot be used.
+    with suppress(OSError):
+        free = shutil.disk_usage(directory).free
+        for finding in check_enough_space(free, needed, "this workstation", directory):
+            yield Finding(finding).copy_with(hint=hint)
+
+
+def _measure_unsaved_database(ctx: RestoreContext, node: Node) -> int:
+    """Return the bytes of the server's database and its log, unless this restore has saved them."""
+    state = ctx.observation.nodes[node.name]
+    if state.has_open_attempt and "saved" in state.markers:
+        return 0
+    member = f"{state.paths.data_dir}/server/db/etcd/member"
+    script = f"stat -L -c %s {member}/snap/* {member}/wal/* 2>/dev/null || true"
+    sizes = re.findall(r"(?m)^[0-9]{1,15}$", _run_as_root(ctx, node, script).text)
+    return sum(map(int, sizes))
 
 
 def check_steps_can_run(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
@@ -298,6 +323,7 @@ def open_attempt(ctx: RestoreContext) -> None:
     ctx.authorize()
     attempt.is_checked = True
     ctx.save()
+    ctx.log_progress()
     ctx.facts["attempt"] = {"id": attempt.id, "server": attempt.server, "sha256": attempt.digest}
     kind = f"The rollback to {attempt.version}" if attempt.version else "The restore"
     ctx.conclude(f"{kind} on {attempt.server} may begin. Its id is {attempt.id}.")

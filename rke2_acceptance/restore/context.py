@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.restore import ACCEPTED, HEADLINE, ROWS
+from rke2_acceptance.applylog.restore import ACCEPTED, HEADLINE, OPEN_RESTORE, ROWS
 from rke2_acceptance.components.backup.verify import Verification, ignore_progress
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.drills.authorization import Authorization
@@ -178,6 +178,13 @@ class RestoreContext(Context):
     def log_step(self, description: str, **fields: object) -> None:
         """Append a `step` line to the apply log."""
         self.run.write_log(LineKind.STEP, step=description, state="done", gate=None, **fields)
+
+    def log_progress(self) -> None:
+        """Log whether the attempt is open, so that `status` advises nothing else meanwhile."""
+        if self.attempt.is_over:
+            self.log_step("the restore has ended", **{OPEN_RESTORE: ""})
+        else:
+            self.log_step("the restore is open", **{OPEN_RESTORE: self.attempt.id})
 
     def save(self) -> None:
         """Store the attempt for the next step."""

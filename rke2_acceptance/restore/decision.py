@@ -306,10 +306,25 @@ class _Restore:
             return Stop((Finding("the result of the reset is not known", level=Level.UNKNOWN),))
         if reset.failure and not (self.normal_start and reset.is_fully_restored):
             return Stop((reset.failure,), True, reset.is_fully_restored)
-        if not self.first.has_database:
-            finding = Finding("the restored database is gone", where=self.first.name)
-            return Stop((finding,), has_failed=True)
-        return None
+        return self._stop_without_restored_database()
+
+    def _stop_without_restored_database(self) -> Stop | None:
+        """Return a stop if the restored server would start as an empty cluster."""
+        if self.first.has_database:
+            return None
+        finding = Finding("the restored database is gone", where=self.first.name)
+        return Stop((finding,), has_failed=True)
+
+    def _start_stopped_nodes_again(self) -> Iterator[Decision | None]:
+        """Yield the action for started nodes that have stopped, or a stop if one keeps failing."""
+        if self.first.is_unit_stopped:
+            yield self._stop_without_restored_database()
+        started = self.list_marked("started")
+        stopped = [state for state in started if state.is_unit_stopped and state.has_open_attempt]
+        for state in stopped:
+            if state.unit_state == "failed" and "restarted" in state.markers:
+                yield _build_join_failure(state, f"RKE2 on {state.name} has failed twice")
+        yield build_action("Start RKE2 again where it has stopped", stopped, "start-again")
 
     def _bring_nodes_back(self) -> Iterator[Decision | None]:
         """Yield the actions after the reset. None of them needs a valid authorization."""
@@ -320,12 +335,8 @@ class _Restore:
             yield build_action(title, [first], "start", *arguments)
         if findings := tuple(self._check_one_restored_cluster()):
             yield Stop(findings, has_failed=True)
-        if first.is_unit_stopped and not first.has_database:
-            finding = Finding("the restored database is gone", where=first.name)
-            yield Stop((finding,), has_failed=True)
+        yield from self._start_stopped_nodes_again()
         started = self.list_marked("started")
-        stopped = [state for state in started if state.is_unit_stopped and state.has_open_attempt]
-        yield build_action("Start RKE2 again where it has stopped", stopped, "start-again")
         yield from (self._wait_until_joined(state) for state in started if state.is_server)
         waiting = self.list_unmarked("started")
         # If the restored server has only etcd, its data can be checked only through another one.
@@ -388,11 +399,7 @@ class _Restore:
         age = min(other.start_age for other in self.list_marked("started"))
         if age <= self.cluster.limits.peer_rejoin:
             return Wait(condition)
-        hint = format_unit_hint(state.name, get_rke2_unit_name(node))
-        if not state.is_server:
-            hint += f'\nto go on without it, add `--off="{state.name}: REASON" --authorize=NAME`'
-        finding = Finding(f"timed out after {age} s waiting until {condition}", hint=Diagnose(hint))
-        return Stop((finding,), has_failed=state.is_server)
+        return _build_join_failure(state, f"timed out after {age} s waiting until {condition}")
 
     def _prepare_objects(self, server: NodeState) -> Iterator[Decision]:
         """Yield the changes to the restored API that must come before more nodes join."""
@@ -440,3 +447,11 @@ class _Restore:
         )
         note = "If one of these machines still exists, add it to the inventory instead."
         return Action("Delete the Nodes that are gone", commands, note) if commands else None
+
+
+def _build_join_failure(state: NodeState, observed: str) -> Stop:
+    """Return the stop for a started node that has not joined. Only an agent can be left behind."""
+    hint = format_unit_hint(state.name, get_rke2_unit_name(state.node))
+    if not state.is_server:
+        hint += f'\nto go on without it, add `--off="{state.name}: REASON" --authorize=NAME`'
+    return Stop((Finding(observed, hint=Diagnose(hint)),), has_failed=state.is_server)

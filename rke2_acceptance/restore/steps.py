@@ -96,11 +96,12 @@ def require_way_back(ctx: RestoreContext) -> None:
     if ctx.request.installer:
         ctx.attempt.installer_file = str(ctx.request.installer)
     decision = _require_permission(ctx, partial(choose_way_back, ctx.attempt))
+    ctx.attempt.is_over = isinstance(decision, Done)
     if ctx.attempt is stored:
         stored.is_checked = False
-        stored.is_over = isinstance(decision, Done)
         ctx.save()
-    if isinstance(decision, Done):
+    if ctx.attempt.is_over:
+        ctx.log_progress()
         ctx.conclude("No restore is open on the nodes that are on, and none of them is guarded.")
 
 

@@ -7,6 +7,7 @@ from rke2_acceptance.applylog.chain import read_log_lines
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.advice import was_interrupted
 from rke2_acceptance.report.cards import FAILING_VERDICTS
 from rke2_acceptance.report.findings import get_record_findings
 from selftests.advice.commands import NextStep, commands_in, status
@@ -80,8 +81,7 @@ def _check_next_step(reports, log, records):
     stuck = {
         record.gate
         for record in records
-        if record.verdict in {*FAILING_VERDICTS, Verdict.BLOCKED}
-        and not record.summary.startswith("interrupted by ")
+        if record.verdict in {*FAILING_VERDICTS, Verdict.BLOCKED} and not was_interrupted(record)
     }
     due = {
         gate_status.gate.id

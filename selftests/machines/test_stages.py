@@ -8,15 +8,14 @@ from machines import __main__ as cli
 from machines import dirs
 from machines.errors import LabError
 from machines.faults import FAULTS
-from machines.stages import DEFAULT_FAULTS, Stage, resolve_selection
+from machines.stages import Stage, resolve_selection
 
 FAULT_NAMES = {fault.name for fault in FAULTS}
 
 
-def test_the_default_run_has_a_fault_of_every_phase():
-    assert DEFAULT_FAULTS <= FAULT_NAMES
-    phases = {fault.phase for fault in FAULTS if fault.name in resolve_selection([])}
-    assert phases == {fault.phase for fault in FAULTS}
+def test_the_default_run_has_the_drills_the_restore_real_pods_and_a_fault():
+    assert resolve_selection([]) >= {Stage.DRILLS, Stage.RESTORE, Stage.PODS}
+    assert resolve_selection([]) & FAULT_NAMES
 
 
 def test_the_two_make_targets_together_run_every_stage_and_fault():

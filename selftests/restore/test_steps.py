@@ -1,6 +1,8 @@
 """What the steps of a restore refuse, accept and record."""
 
+import shutil
 from contextlib import closing
+from datetime import UTC, datetime
 
 import pytest
 
@@ -8,6 +10,7 @@ from rke2_acceptance.lab.components.nodes import power
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome, RejoinOutcome
+from rke2_acceptance.report.console import format_status_lines
 from rke2_acceptance.restore.attempt import Workspace
 from rke2_acceptance.restore.scripts import STATE_DIR
 from selftests.restore.harness import (
@@ -130,6 +133,45 @@ def test_a_second_start_has_its_own_timeout_and_needs_the_database(lab):
     lab.pass_time()
     lab.destroy_data(FIRST)
     assert "the restored database is gone" in lab.step("next").failures["action"]
+
+
+def test_a_server_that_fails_twice_is_not_started_a_third_time(lab):
+    def fail():
+        lab.on(FIRST, "rke2-killall.sh")
+        lab.world.hosts[FIRST].units["rke2-server.service"].active = "failed"
+
+    lab.begin()
+    lab.obey(lab.advance(until="start"))
+    fail()
+    lab.obey(lab.advance(until="start-again"))
+    fail()
+    result = lab.step("next")
+    assert "has failed twice" in result.failures["action"]
+    assert "4. escalate" in result.text
+
+
+def test_the_present_state_needs_room_on_the_servers_and_the_workstation(lab, monkeypatch):
+    lab.world.hosts[SECOND].free_disk_bytes = 4 * lab.snapshot.stat().st_size
+    assert SECOND in lab.before().failures["space"]
+    lab.destroy_data(SECOND)
+    assert "space" not in lab.before().failures
+    usage = shutil.disk_usage(lab.directory)._replace(free=5_000_000)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _path: usage)
+    assert "--save-to=DIR" in lab.before().failures["space"]
+
+
+@pytest.mark.parametrize("is_abandoned", [True, False])
+def test_status_advises_nothing_else_while_a_restore_is_open(lab, is_abandoned):
+    def read_status():
+        return "\n".join(format_status_lines(lab.ledger.read(), datetime.now(UTC)))
+
+    attempt_id = lab.begin()
+    assert read_status().endswith(f"{attempt_id}\nnext: rke2-acceptance restore status")
+    if is_abandoned:
+        lab.advance(step="abandon")
+    else:
+        lab.finish()
+    assert "restore status" not in read_status()
 
 
 def test_a_damaged_archive_is_not_the_new_snapshot(lab):

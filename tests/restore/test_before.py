@@ -95,9 +95,10 @@ def test_version(restore: RestoreContext) -> None:
 
 @gate("space", stop="The reset would hang or fail halfway.", depends_on=NEEDS_SNAPSHOT)
 def test_space(restore: RestoreContext) -> None:
-    """The snapshot fits etcd's quota and the disks."""
+    """The snapshot fits etcd's quota, and the disks have room for it and the present state."""
     servers = [state.node for state in restore.observation.servers if state.node.runs_etcd]
     restore.require(restore.for_each_node(servers, before.check_snapshot_fits))
+    restore.require(before.check_present_state_fits(restore, servers))
 
 
 @gate("setup", stop="A step would fail while the cluster is down.", depends_on=NEEDS_NODES)

@@ -24,6 +24,7 @@ from rke2_acceptance.applylog.record import (
     dict_or_empty,
     parse_name_set,
 )
+from rke2_acceptance.applylog.restore import OPEN_RESTORE
 from rke2_acceptance.applylog.state import checkpoint, history
 from rke2_acceptance.applylog.state.drills import SUCCESS_OUTCOMES, UndoTracker, parse_steps
 from rke2_acceptance.applylog.state.rolls import RollHistory
@@ -189,6 +190,7 @@ class LogState:
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
         self.checks: dict[str, GateRecord] = {}
         self.rolls = RollHistory()
+        self.open_restore = ""  # the id of the gated restore that has not ended
         self.written_inventory: Path | None = None  # what `init` wrote; only `status` sets it
         self._cluster: LoggedCluster | None = None
 
@@ -226,6 +228,7 @@ class LogState:
             record = None
         if line.kind is LineKind.STEP:
             self.rolls.add_events(line)
+            self.open_restore = str(line.fields.get(OPEN_RESTORE, self.open_restore))
         self.current.add_line(line, record)
         self.historical.add_line(line, record)
         self.undo_tracker.add_line(line, record, self.current.identity)

@@ -24,6 +24,7 @@ from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.drills.step import build_display_fields
 from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME
+from rke2_acceptance.inventory.text import shorten
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.commands import KUBECTL, UNIT_KUBECTL
 from rke2_acceptance.queries.finding_codes import FindingCode
@@ -122,7 +123,7 @@ def _shorten_command(command: str) -> str:
     job = command.partition(_UNIT_COMMAND_SEPARATOR)[2] or command
     for kubectl in (KUBECTL, UNIT_KUBECTL):
         job = job.replace(kubectl, "kubectl")
-    return job if len(job) <= _MAX_COMMAND_LENGTH else f"{job[: _MAX_COMMAND_LENGTH - 1]}…"
+    return shorten(job, _MAX_COMMAND_LENGTH)
 
 
 def _describe_undo(section: PlanSection) -> Iterator[str]:

@@ -10,7 +10,7 @@ import pytest
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
-from rke2_acceptance.inventory.text import shorten
+from rke2_acceptance.inventory.text import get_terminal_width, shorten
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values
@@ -52,21 +52,19 @@ class HealthScreen(Screen):
         ]
         overview = describe_cluster(self._run.cluster, summary.records)
         if overview and self._verbose >= 0:
-            self._write(
-                textwrap.wrap(overview, layout.get_terminal_width(), break_on_hyphens=False)
-            )
+            self._write(textwrap.wrap(overview, get_terminal_width(), break_on_hyphens=False))
         if self._verbose == 0 and summary.records:
             self._write(
                 map(_format_row, summary.records) if passed else _format_totals(summary.records)
             )
         left_out = list_left_out(self._config.stash.get(LEFT_OUT_CHECKS, {}), summary.records)
-        width = layout.get_terminal_width() - len(_LEFT_OUT_LABEL)
+        width = get_terminal_width() - len(_LEFT_OUT_LABEL)
         show_all = self._verbose > 0
         for line in format_left_out(left_out) if show_all else summarize_left_out(left_out, width):
             self._write(
                 textwrap.wrap(
                     line,
-                    layout.get_terminal_width(),
+                    get_terminal_width(),
                     initial_indent=_LEFT_OUT_LABEL,
                     subsequent_indent=" " * len(_LEFT_OUT_LABEL),
                     break_on_hyphens=False,
@@ -83,9 +81,7 @@ class HealthScreen(Screen):
         elif warnings:
             lines = [f"  WARN  {card.gate_names}  {card.headline}" for card in warnings]
             visible = layout.limit_rows(lines, _MAX_WARNINGS_WITH_FAILURES)
-            self._write(
-                shorten(f"  {line.strip()}", layout.get_terminal_width()) for line in visible
-            )
+            self._write(shorten(f"  {line.strip()}", get_terminal_width()) for line in visible)
         super().print_summary()
 
 
@@ -97,15 +93,15 @@ def _format_row(record: GateRecord) -> str:
     if warnings := get_findings(record):
         more = f" (and {len(warnings) - 1} more)" if warnings[1:] else ""
         row = margin + to_single_line(warnings[0].headline)
-        return shorten(row, layout.get_terminal_width() - len(more)) + more
+        return shorten(row, get_terminal_width() - len(more)) + more
     readings = [
         values.describe_count(group) or values.format_measurement(group[0])
         for group in values.group_measurements(record)
     ]
-    while readings[1:] and len(margin + ", ".join(readings)) > layout.get_terminal_width():
+    while readings[1:] and len(margin + ", ".join(readings)) > get_terminal_width():
         readings.pop()
     text = ", ".join(readings) or to_single_line(record.title or "").removesuffix(".")
-    return shorten(margin + text, layout.get_terminal_width())
+    return shorten(margin + text, get_terminal_width())
 
 
 def _format_totals(records: Sequence[GateRecord]) -> Iterator[str]:

@@ -19,7 +19,7 @@ from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state import gate_status
 from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
-from rke2_acceptance.inventory.text import format_count, shorten
+from rke2_acceptance.inventory.text import format_count, get_terminal_width, shorten
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import layout
@@ -139,7 +139,7 @@ def _collapse_rows(records: Sequence[GateRecord], total: str) -> list[str]:
         for verdict, group in by_verdict.items()
         if group
     )
-    if len(names + suffix) + 2 > layout.get_terminal_width():
+    if len(names + suffix) + 2 > get_terminal_width():
         names = f"{format_count(len(records), 'row')} not shown"
         suffix += f"; in total {total}" if total else ""
     return [f"  {names}{suffix}"] if records else []
@@ -295,7 +295,7 @@ class Screen:
                 else "inconclusive"
             )
             prefix = f"{nodes}: " if worst_count < len(records) else ""
-            lines = [shorten(margin + prefix + reason, layout.get_terminal_width())]
+            lines = [shorten(margin + prefix + reason, get_terminal_width())]
         warnings = as_list(worst.facts.get("remarks"))
         for warning in warnings if self._is_unabridged else layout.limit_rows(warnings, 3):
             lines += layout.wrap_text("    warning  ", to_single_line(str(warning)))

@@ -1,4 +1,4 @@
-"""Loads `known_causes.yaml`, which says what the log lines of a failed node mean."""
+"""Loads the data files that say what the log lines of a failed node mean."""
 
 import re
 from enum import StrEnum
@@ -70,12 +70,14 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class KnownLines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of the data file, whose comments describe each part."""
+    """The content of the data files, whose comments describe each part."""
 
     harmless: Patterns
     accompanying: Patterns
+    secondary: Patterns
     waiting: Patterns
     lasting: Patterns
+    essential_pods: Patterns
     pointers: dict[Log, Patterns]
     progress: dict[Log, Patterns]
     causes: dict[str, KnownCause]
@@ -83,7 +85,9 @@ class KnownLines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @cache
 def load_known_lines() -> KnownLines:
-    """Return the content of the data file."""
-    text = Path(__file__).with_suffix(".yaml").read_bytes()
-    document = yaml.load(text, FastSafeLoader)  # noqa: S506
+    """Return the content of the data files."""
+    document: dict[str, object] = {}
+    for name in ("known_causes.yaml", "line_patterns.yaml"):
+        text = Path(__file__).with_name(name).read_bytes()
+        document.update(yaml.load(text, FastSafeLoader))  # noqa: S506
     return msgspec.convert(document, KnownLines, dec_hook=lambda _, value: Patterns(value))

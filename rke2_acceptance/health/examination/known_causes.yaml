@@ -1,96 +1,10 @@
 # What the log lines of a failed node mean. known_causes.py describes the fields.
+# line_patterns.yaml lists the lines that name no cause.
 #
 # Each pattern is a regular expression, and is searched for in a line's text in lower case, without
 # its time, its level and its backslashes. The first cause that matches a line wins, so specific
 # causes come before general ones. A source is a GitHub issue, or a repository and a file in it.
 # The meanings and repairs are model-written from these sources, and were not tried on RKE2.
-
-# These lines say nothing about this node's failure, unless the program exits with them.
-harmless:
-  # They are about other machines, or about workloads.
-  - 'tls handshake error from|sending http\S* \d+ response|unable to authenticate the request'
-  - 'unable to verify (password|hash) for node|proxy error: write failed'
-  - 'pod="(?!kube-system/|calico-system/)|,namespace:(?!kube-system|calico-system|.*failed to find plugin)'
-  - '^"?pullimage (?!.*(rancher|pause))|certificate \S+ will expire|sending 5\d\d response'
-  - '^cleanup warnings|shim disconnected|secret-encrypt error id'
-  - 'mountvolume|unmountvolume|orphaned pod|probe failed|execsync|nameserver limits'
-  - '^operation for "|no need to create a mirror pod|^copy shim log|partial failure issuing'
-  - '^error while processing event.*no such file|failed to process watch event'
-  - 'openapi|metrics\.k8s\.io|failed to process config|error syncing ''|failed to sync etcd snapshots'
-  # Every start prints them.
-  - '^\+ (?!.*nm-cloud-setup)|^running |^flag |has been deprecated|not running in cis|failed to get unit file state'
-  - 'failed to load runtime image \S+ from tarball|found invalid file under data directory'
-  - 'does not include a ca hash|^unknown flag \S+ found in|^modprobe: |failed to load kernel module'
-  - 'failed to set sysctl|left-over process|remains running after|usually indicates unclean'
-  - 'skip(ping)? (loading )?plugin|devmapper|tracing processor|failed to load cni during init'
-  - 'registration of the \w+ container factory|image garbage collection failed once'
-  - 'failed to read data from checkpoint|may not have completed yet|pleg has yet to be successful'
-  - 'skipping api |failed to check if we have separate container filesystem|flexvolume'
-  - 'runtimeconfig from runtime service|unable to find data in memory cache" mountpoint'
-  - 'failed to get the info of the filesystem|\.docker/config\.json|not found in tarball'
-  - 'failed to set rlimit|failed to get the kubelet''s cgroup|could not construct pre-rendered'
-  - 'found stale data, removed|unable to remove old endpoints|failed to reload cni configuration'
-  - 'failed to start \w+ module|snapshotter\S* ?(aufs|btrfs|zfs) (error|in metadata)|active 2562047h'
-  # etcd recovers from these, or prints them whenever it is busy.
-  - '^repair(ing|ed)|snap file is corrupt|failed to read a snap file|^request stats|^trace\['
-  - '^apply request took too long|check file permission|failed to (detect|update) storage'
-
-# These lines only accompany the one that has the cause.
-accompanying:
-  - '^\[signal sig|^unexpected fault address|^failed to start (rke2|k3s|rancher|lightweight)'
-  - 'failed with result ''(?!oom-kill)|process exited, code=exited, status=\d\d?/|service failed\.$'
-  - 'entered failed state|start request repeated too quickly|finished without leader elect'
-  - 'shutdown request received$|context canceled["}]*$|server stopped$|server closed$'
-
-# These lines only say that something else is not up. They count only if they have a known cause.
-waiting:
-  - '(127\.0\.0\.1|\[::1\]|localhost):\d+: (connect: connection refused|read: connection reset|i/o t)'
-  - '(127\.0\.0\.1|\[::1\]|localhost):\d+\S* (eof|net/http|context deadline|unexpected eof)'
-  - 'containerd\.sock: connect: (no such file|connection refused)'
-  - '500 internal server error|502 bad gateway|503 service unavailable|: starting"?$'
-  - '(runtime core|apiserver|server) not ready|apiserver disabled|node not ready|transport is not ready'
-  - '^(pod|container) for \S+ not (synced|found)|waiting for (cri connection|containerd startup)'
-  - 'retrying of unary invoker|auto sync endpoints|for learner management|addrconn\.createtransport'
-  - 'failed to (test|get) (data store|temporary data store|etcd).*(deadline exceeded|canceled)'
-  - 'failed to get (recorded learner|apiserver address|etcd client urls)|datastore is not started'
-  - 'remotedialer|failed to connect to proxy|error writing ping|tunnel (server|endpoints|authorizer)'
-  - '^\S+ exited: (exit status \d+|<nil>|signal: terminated)$'
-  - '^rejected connection|server is not ready$|not an metav1\.status|use of closed network conn'
-  - 'nodes? "[^"]*" not found|have not yet been read|update node status exceeds retry count'
-  - 'network plugin returns error|cni plugin not initialized|no network config found'
-  - 'crashloopbackoff|code = notfound|failed (creating a|to get status for|deleting a) (mirror )?pod'
-  - 'failed to (list|watch) \*|"failed to watch"|unable to write event|watch of \S+ ended'
-  - '(retrieving|update|release) (resource )?lock|failed to renew lease|for caches to sync'
-  - 'unable to handle the request|polling for api server|waiting for (control-plane node|apiserver)'
-  - 'failed to publish local member|etcdserver: (request timed out|leader changed|server stopped)'
-  - 'handler timeout|post-timeout activity|stats" err=|container stats|from failed (dial|health)'
-  - 'timed out waiting for (the condition|read index)|failed to initialize csinode'
-  - 'timeout or abort while|apiserver was unable to write|^"unhandled error".*(deadline|cancel)'
-  - 'rpc not supported for learner|learner member which is in sync|object has been modified'
-
-# No wait ends these errors, so a line that has one counts even if it is among those above.
-lasting:
-  - 'x509: |bad certificate|does not match any of|unauthorized|provide credentials|permission denied'
-  - 'no such host|no route to host|network is unreachable|proxyconnect|unknown service runtime'
-  - 'operation not permitted|input/output error|cannot allocate memory|too many open files'
-  - 'is malformed|corrupted|cacher.*unexpected eof|oci runtime create failed'
-  # Another machine does not answer. RKE2's service range and pod range are left out.
-  - 'dial tcp (?!127\.|\[::1\]|localhost|10\.4[23]\.)\S+ (connect: connection timed out|i/o timeout)'
-
-# These lines of the journal say in which log the cause is, the most definite one first.
-pointers:
-  containerd: 'containerd exited|waiting for containerd startup'
-  kubelet: 'kubelet exited'
-  etcd: 'waiting for etcd|failed to test (data store|etcd)|(pod|container) for etcd not'
-  kube-apiserver: 'waiting for api ?server|(pod|container) for kube-apiserver not'
-
-# With these lines a program gets past a stage of its start, so its earlier errors are over.
-progress:
-  journal: 'containerd is now running|etcd data store connection ok|(etcd|api) server is now running'
-  containerd: 'containerd successfully booted'
-  kubelet: 'successfully registered node|event="nodeready"|just became ready'
-  etcd: 'ready to serve client requests'
-  kube-apiserver: 'serving securely on'
 
 causes:
   # The host's resources
@@ -102,7 +16,7 @@ causes:
     source: rancher/rke2-docs:docs/install/requirements.md
     is_logged_once: true
   disk-full:
-    match: ['^(?!.*(/sys/fs/cgroup|session key)).*(no space left on device|disk quota exceeded)', 'not enough space', 'disk is full']
+    match: ['^(?!.*(/sys/fs/cgroup|session key|keyring|unshare)).*(no space left on device|disk quota exceeded)', 'not enough space', 'disk is full']
     meaning: a file system that {program} writes to has no space or no inodes left
     diagnose: sudo df -h /var/lib/rancher/rke2 /var/log
     repair: Free or add space. Delete nothing in server/db, which holds etcd's data and snapshots.
@@ -168,6 +82,12 @@ causes:
     meaning: the CIS profile or protect-kernel-defaults requires other kernel parameters
     repair: Copy RKE2's rke2-cis-sysctl.conf to /etc/sysctl.d, load only that file, and restart {unit}.
     source: rancher/rke2:pkg/cli/cmds/profile_linux.go
+  kernel-access:
+    match: ['open (/dev/kmsg: (no such|operation not|permission)|/proc/sys/\S+: permission denied)']
+    meaning: the kubelet has no access to the quoted interface of the kernel, as in an unprivileged container
+    repair: If the node is a container, give it /dev/kmsg and a writable /proc/sys, or use a virtual machine. Otherwise look for denials in the audit log.
+    source: FootprintAI/Containarium#1452
+    when: fatal
   etcd-user:
     match: ['unknown (user|group) etcd']
     meaning: the CIS profile requires the user and the group etcd, which the host lacks
@@ -208,6 +128,7 @@ causes:
     meaning: containerd's configuration or its custom template is not valid for this release
     repair: Rebuild the template in agent/etc/containerd from this release's, or move it aside, which drops what it adds. Without a template, check registries.yaml. Then restart {unit}.
     source: k3s-io/k3s#4571
+    ended_by: &containerd-works 'start subscribing containerd event|containerd is now running'
     is_logged_once: true
   containerd-damaged:
     match: ['^panic: .*(page|freelist)', 'metadata.*invalid database', 'failed to recover state']
@@ -215,6 +136,12 @@ causes:
     meaning: containerd cannot load its own database, which is damaged or inconsistent
     repair: Make sure that the node can pull or import all of its images again, and that etcd has quorum without it. Then run rke2-killall.sh, which stops all pods of this node, move agent/containerd aside, and start {unit}.
     source: k3s-io/k3s#3814
+  container-without-sandbox:
+    match: ['no podsandbox found with id']
+    meaning: the runtime lists a container whose pod sandbox is gone, and the kubelet exits because of it
+    repair: Find the container of the quoted sandbox with `crictl ps -a`. If it has exited, remove only that container with `crictl rm`.
+    source: k3s-io/k3s#4356
+    when: fatal
   selinux:
     match: ['/proc/\S*attr/\w+: (invalid argument|permission denied)']
     meaning: the host's SELinux or AppArmor policy keeps containers from starting
@@ -225,13 +152,14 @@ causes:
     meaning: containerd cannot mount its snapshots in RKE2's data directory
     repair: Load the module overlay, and keep the data directory on ext4, or on XFS with ftype=1.
     source: k3s-io/k3s#495
+    ended_by: *containerd-works
     is_logged_once: true
   cri-plugin:
     match: ['failed to create cri service']
     meaning: containerd runs without its CRI plugin, which has failed for the quoted reason
     repair: Check `snapshotter`, registries.yaml and containerd's template against that reason, and restart {unit}.
     source: k3s-io/k3s#7670
-    ended_by: 'start subscribing containerd event'
+    ended_by: *containerd-works
     is_logged_once: true
   runtime-image:
     match: ['failed to get runtime image']
@@ -261,6 +189,7 @@ causes:
     meaning: the join token is missing or incomplete
     repair: Copy `token` from a running server (server/token for a server, server/agent-token for an agent), and restart {unit}.
     source: k3s-io/k3s:pkg/clientaccess/token.go
+    logs: [journal]
   server-is-api-port:
     match: ['cacerts"?: (401 )?unauthorized', 'failed to get ca certs: unauthorized']
     meaning: '`server` leads to something that demands a login, usually the Kubernetes API (6443) instead of the supervisor (9345)'
@@ -293,6 +222,12 @@ causes:
     diagnose: date -u
     repair: Check the clock first. If the certificate is RKE2's, restart RKE2 where it is, one server at a time. If port 9345 still serves it, remove the Secret rke2-serving and dynamic-cert.json, and restart again. Keep the CA files.
     source: rancher/rke2#8379
+  certificate-unreadable:
+    match: ['failed to find any pem data|failed to parse certificate pem data|does not contain (a|any) valid rsa or ecdsa']
+    meaning: a certificate or a key that {program} reads is empty or is not in PEM format
+    repair: Look for empty files in server/tls and agent, and check the certificates that the settings name. Restore the damaged file from a backup. Do not delete or regenerate a CA.
+    source: kubernetes/kubernetes#34956
+    when: fatal
   certificate-name:
     match: ['(ca cert validation failed|connect to proxy).*certificate is (valid for|not valid for)']
     meaning: the server's certificate lacks the name or address by which this node contacts it
@@ -314,7 +249,7 @@ causes:
     repair: Add the servers' names and addresses to NO_PROXY in the environment file of {unit}, and restart it.
     source: rancher/rke2-docs:docs/advanced.md
   supervisor-unreachable:
-    match: ['failed to get ca certs(?!.*127\.0\.0\.1:9345).*(reset by peer|refused|no route|timeout|deadline|eof|unreachable)', ':6444/(cacerts|v1-).*client\.timeout exceeded']
+    match: ['failed to get ca certs(?!.*(127\.0\.0\.1|\[::1\]|localhost):(9345|6443)).*(reset by peer|refused|no route|timeout|deadline|eof|unreachable)', ':6444/(cacerts|v1-).*client\.timeout exceeded']
     meaning: the node cannot reach a supervisor on port 9345 at the address in its `server`
     repair: Check that `server` names a running server, and that the firewall and the load balancer pass port 9345.
     source: rancher/rke2#3275
@@ -398,6 +333,13 @@ causes:
     meaning: another process holds etcd's database, or the database is very slow to open
     repair: Look for a second etcd or a running `rke2 server` outside the unit, and let it finish or stop it.
     source: etcd-io/etcd:server/storage/backend.go
+    ended_by: 'opened backend db|kvstore restored|starting local member|ready to serve client'
+    is_logged_once: true
+  etcd-listen-urls:
+    match: ['temporary etcd.*keyfile and certfile are not presented']
+    meaning: RKE2's temporary etcd, which has no certificates, is set to listen on an https:// URL
+    repair: Remove the listen and advertise URLs from `etcd-arg`, set `node-ip` to the member's present address, and restart {unit}.
+    source: k3s-io/k3s#11012
   etcd-quota:
     match: ['database space exceeded', 'alarm:nospace']
     meaning: etcd's database has reached its quota, and refuses writes
@@ -416,7 +358,7 @@ causes:
     needs_rejoin: true
   etcd-panic-on-opening:
     match: ['^panic: .*(out of range|page)|^fatal error: fault']
-    other_line: 'startembeddedtemporary|go\.etcd\.io/(bbolt|etcd/server\S*/(mvcc|wal|backend))|^\[signal sigbus'
+    other_line: 'startembeddedtemporary|go\.etcd\.io/(bbolt|etcd/server\S*/(mvcc|wal|backend))'
     logs: [journal, etcd]
     meaning: etcd crashes while it reads its database, which is probably damaged
     repair: *check-disk
@@ -436,7 +378,7 @@ causes:
     repair: Correct `kube-apiserver-arg` or the admission configuration for this version, and restart {unit}.
     source: kubernetes/apiserver:pkg/server/options/admission.go
   encryption-settings:
-    match: ['encryption provider config', 'no matching (key was|prefix) found', 'unable to transform key.*invalid padding']
+    match: ['(error|failed|invalid|unable).*encryption provider config', 'identity transformer tried to read encrypted', 'no matching (key was|prefix) found', 'unable to transform key.*invalid padding']
     meaning: the API server's encryption configuration is invalid or lacks a key
     repair: Compare server/cred/encryption-config.json with that of a working server, and keep every copy. Restart no other server yet.
     source: kubernetes/apiserver:pkg/server/options/encryptionconfig/config.go
@@ -451,10 +393,11 @@ causes:
     repair: Remove it from `node-label`, restart {unit}, and set the label through the API.
     source: kubernetes/kubernetes:cmd/kubelet/app/options/options.go
   flag:
-    match: ['unknown (shorthand )?flag:', 'flag provided but not defined', 'invalid (argument|value|boolean value) "[^"]*" for ', 'bad flag syntax']
+    match: ['unknown (shorthand )?flag:', 'flag provided but not defined', 'invalid (argument|value|boolean value) "[^"]*" for ', 'bad flag syntax', 'for --\S+ flag: must be one of']
     meaning: '{program} refuses one of its flags'
     repair: Remove or correct the quoted flag in {settings}, and restart {unit}.
     source: kubernetes/kubernetes:cmd/kubelet/app/server.go
+    when: fatal
   kubelet-configuration:
     match: ['failed to (load|validate|merge) kubelet config']
     meaning: the kubelet's configuration is missing or invalid

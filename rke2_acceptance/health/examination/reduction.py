@@ -41,8 +41,10 @@ _EXITED: Final = re.compile(r"\S+\.service: (main process exited|failed with res
 # Programs exit with these lines, although their level does not say so.
 _EXIT_MESSAGE: Final = re.compile(
     r'"?(command failed|failed to (run kubelet|start (containermanager|cadvisor)|listen and serve))'
-    r"|error: |containerd: |incorrect usage|(kubelet|containerd) exited: (?!exit status|signal)"
-    r"|flag provided but|shutdown request received: |failed to verify flags|exec /"
+    r'|"?failed to (parse|load|validate|construct) kubelet'
+    r"|error: |containerd: |incorrect usage|\S+ exited: (?!exit status|signal|<nil>)"
+    r"|unknown (shorthand )?flag: |bad flag syntax|invalid (argument|(boolean )?value) .* for "
+    r"|flag provided but|failed to verify flags|exec /"
     r"|\S+\.service: (failed (at step|to (?!kill))|.*(oom.kill|code=(killed|dumped)))"
     r"|fatal glibc|sig[a-z]+: "
 )
@@ -50,6 +52,12 @@ _FAILURE_WORD: Final = re.compile(
     r"\b(fail(ed|ure)|error|unable|cannot|can't|could(n't| not)|invalid|denied|refused|not ready"
     r"|forbidden|rejected|mismatch|stalled|waiting for file)\b"
 )
+# A shell or the dynamic loader reports its errors with these words, and without a level.
+_PLAIN_FAILURE: Final = re.compile(
+    r"not found|no such file|not (supported|permitted)|illegal instruction|segmentation fault"
+)
+_SHUTDOWN_PREFIX: Final = "shutdown request received: "
+"""Newer releases log their fatal error after these words, at the level of an ordinary error."""
 _BARE_TIMEOUT: Final = re.compile(r"(?!.*(://|member|join|sandbox)).*deadline exceeded")
 _VARIABLE_PART: Final = re.compile(r"\b[0-9a-f]{8,}\b|\d+")
 _IDENTIFIER: Final = re.compile(r'[0-9a-f]{24,}|(?<=\w\?)[\w-]+=[^\s"]+')
@@ -68,7 +76,9 @@ class Strength(IntEnum):
     SYMPTOM = 4
     ERROR = 5
     """An error that is not known goes on until the end of the log."""
-    EFFECT = 6
+    HINT = 6
+    """An error may be unrelated or over, and is quoted only because there is no better one."""
+    EFFECT = 7
     """The program has exited because something else did not answer, which shows no cause."""
 
 
@@ -105,6 +115,11 @@ class _Line:
         known = load_known_lines()
         is_harmless = not self.is_exit and known.harmless.matches(self.key)
         return is_harmless or known.accompanying.matches(self.key)
+
+    @property
+    def is_secondary(self) -> bool:
+        """Return whether it is the error of a client, a workload or an optional step."""
+        return not self.is_exit and load_known_lines().secondary.matches(self.key)
 
     @property
     def shape(self) -> str:
@@ -172,7 +187,8 @@ def _parse_lines(log: Log, entries: Sequence[LogEntry]) -> list[_Line]:
             continue
         key = _elide(parsed.text, _MAX_MATCHED_LENGTH).lower().replace("\\", "").replace("\n", " ")
         distance = len(entries) - index
-        lines.append(_Line(log, entry.timestamp, parsed.level, distance, parsed.text, key))
+        level = LogLevel.FATAL if key.startswith(_SHUTDOWN_PREFIX) else parsed.level
+        lines.append(_Line(log, entry.timestamp, level, distance, parsed.text, key))
     return lines
 
 
@@ -239,7 +255,7 @@ def _list_candidates(lines: list[_Line], now: float, *, has_started: bool) -> It
             cause = _find_cause(line, logged_once)
             if cause and not (line.is_exit or has_started or line.is_noise):
                 yield _Candidate(line, Strength.SYMPTOM, cause)
-        elif line.is_noise:
+        elif line.is_noise or line.is_secondary:
             continue
         elif cause := _find_cause(line, causes):
             is_at_exit = line.lines_from_end in near_exit and last_exit - line.at <= _EXIT_SECONDS
@@ -248,6 +264,30 @@ def _list_candidates(lines: list[_Line], now: float, *, has_started: bool) -> It
         # A node that works has occasional errors too, so there an error has to recur.
         elif unknown := _rate_unknown(line, is_notable=counts[shape] > 1 or not has_started):
             yield _Candidate(line, unknown)
+    if not has_started:
+        # An error that was repeated and then stopped is over. One that was logged once may not be.
+        single = {line for shape, line in zip(shapes, lines, strict=True) if counts[shape] == 1}
+        for line in _select_since_progress(lines, now - 2 * _RECENT_SECONDS):
+            if _is_hint(line, causes, is_current=line in current, is_single=line in single):
+                yield _Candidate(line, Strength.HINT)
+
+
+def _is_hint(line: _Line, causes: list[KnownCause], *, is_current: bool, is_single: bool) -> bool:
+    """Return whether a line is a current secondary error, or an earlier error of RKE2 itself."""
+    if is_current:
+        return line.is_secondary and bool(_FAILURE_WORD.search(line.key)) and not line.is_noise
+    if line.log is not Log.JOURNAL or not is_single or line.is_exit or line.is_noise:
+        return False
+    if _find_cause(line, causes):
+        return True
+    return line.level is LogLevel.ERROR and _rate_unknown(line, is_notable=True) is not None
+
+
+def _select_since_progress(lines: list[_Line], since: float) -> list[_Line]:
+    """Return the lines of one log that follow both a time and the program's last progress."""
+    progress = load_known_lines().progress[lines[0].log]
+    later_lines = takewhile(lambda line: not progress.matches(line.key), reversed(lines))
+    return [line for line in later_lines if line.at >= since]
 
 
 def _can_apply(cause: KnownCause, lines: list[_Line]) -> bool:
@@ -264,12 +304,9 @@ def _can_apply(cause: KnownCause, lines: list[_Line]) -> bool:
 
 def _select_current(lines: list[_Line], now: float, last_exit: float) -> set[_Line]:
     """Return the lines of one log whose problems, if they report any, have not ended."""
-    log = lines[0].log
-    progress = load_known_lines().progress[log]
-    since_progress = takewhile(lambda line: not progress.matches(line.key), reversed(lines))
     since = max(now - _RECENT_SECONDS, lines[-1].at - _END_SECONDS)
-    current = {line for line in since_progress if line.at >= since}
-    if log is Log.JOURNAL:
+    current = set(_select_since_progress(lines, since))
+    if lines[0].log is Log.JOURNAL:
         # It has been cut to the attempts that matter, so a fatal line in it matters at any age.
         current.update(line for line in lines if line.level in _FATAL_LEVELS)
     return {line for line in current if not line.is_exit or line.at >= last_exit - _EXIT_SECONDS}
@@ -294,7 +331,8 @@ def _rate_unknown(line: _Line, *, is_notable: bool) -> Strength | None:
     # Only RKE2 itself logs its failures as information.
     is_routine = line.level is LogLevel.INFO and line.log is not Log.JOURNAL
     is_error = line.level is LogLevel.ERROR or (not is_routine and _FAILURE_WORD.search(line.key))
-    return Strength.ERROR if is_error or is_lasting else None
+    is_plain_error = line.level is None and _PLAIN_FAILURE.search(line.key)
+    return Strength.ERROR if is_error or is_plain_error or is_lasting else None
 
 
 def _rank(candidate: _Candidate, order: list[Log]) -> tuple[int, ...]:
@@ -307,6 +345,7 @@ def _rank(candidate: _Candidate, order: list[Log]) -> tuple[int, ...]:
         candidate.strength,
         symptom_index,
         not line.is_exit,
+        not load_known_lines().essential_pods.matches(line.key),
         not load_known_lines().lasting.matches(line.key),
         line.level is not LogLevel.ERROR and not line.is_exit,
         order.index(line.log),
@@ -318,7 +357,7 @@ def _choose(ranked: list[_Candidate]) -> list[_Candidate]:
     """Return the best line, and those of the next best that add something to it."""
     if not ranked:
         return []
-    best, *others = ranked
+    best, *others = _defer_similar(ranked)
     is_certain = best.strength is Strength.KNOWN_EXIT
     chosen = [best]
     for candidate in others:
@@ -327,12 +366,31 @@ def _choose(ranked: list[_Candidate]) -> list[_Candidate]:
         is_just_before = candidate.line.log is best.line.log and gap == 1
         if is_certain and candidate.strength > Strength.EXIT and not is_just_before:
             continue
+        if best.strength < candidate.strength == Strength.HINT and not is_just_before:
+            continue
         ending = candidate.line.shape.removeprefix("panic: ").rstrip('"')[-40:]
         if not any(ending in earlier.line.shape for earlier in chosen):
             chosen.append(candidate)
         if len(chosen) == _MAX_QUOTES:
             break
     return chosen
+
+
+def _defer_similar(ranked: list[_Candidate]) -> list[_Candidate]:
+    """Move further errors of one kind to the end, so that one noisy log cannot fill the card."""
+    kinds: set[tuple[Log, Strength, str]] = set()
+    preferred = []
+    deferred = []
+    for candidate in ranked:
+        meaning = candidate.cause.meaning if candidate.cause else ""
+        kind = (candidate.line.log, candidate.strength, meaning)
+        is_repeated = kind in kinds and candidate.strength > Strength.EXIT
+        if is_repeated or candidate.strength >= Strength.HINT:
+            deferred.append(candidate)
+        else:
+            preferred.append(candidate)
+        kinds.add(kind)
+    return preferred + deferred
 
 
 def _format_quote(text: str) -> str:

@@ -173,6 +173,101 @@ def test_only_the_error_just_before_a_known_exit_is_quoted_with_it():
     assert [line.quote for line in lines[1:]] == ["the detail"]
 
 
+@pytest.mark.parametrize(
+    ("cause", "message"),
+    [
+        ("kernel-access", "open /dev/kmsg: no such file or directory"),
+        ("container-without-sandbox", "no PodsandBox found with Id 'a1'"),
+        ("certificate-unreadable", "tls: failed to find any PEM data"),
+        ("etcd-listen-urls", "temporary etcd: KeyFile and CertFile are not presented"),
+        ("encryption-settings", "identity transformer tried to read encrypted data"),
+        ("flag", "Invalid value odd for --cni flag: must be one of a,b"),
+    ],
+)
+def test_a_fatal_line_is_given_its_cause(cause, message):
+    assert reduce(journal=[logrus("fatal", message)])[0].cause is CAUSES[cause]
+
+
+@pytest.mark.parametrize(
+    "journal",
+    [
+        [klog("Failed to authenticate request from a client: certificate has expired")],
+        [klog("Unable to reconcile with remote datastore: /v1-rke2/a: 401 Unauthorized")],
+        [klog("no S3 client: certificate has expired")],
+        [klog("can't open port 30080: address already in use")],
+        [klog("Failed to find cpuset cgroup, you may need it")],
+        [klog("a helper has failed: unknown flag: --old")],
+        [klog("keyring: disk quota exceeded")],
+        [klog("failed to get CA certs: [::1]:9345: connect: connection refused")],
+        [logrus("info", "read the encryption provider config")],
+        ["fatal error: fault", "[signal SIGBUS: bus error]"],
+        [zap("info", "db file is flocked"), zap("info", "kvstore restored")],
+        [klog("snapshotter cannot be enabled"), logrus("info", "containerd is now running")],
+        [NO_SUPERVISOR, logrus("info", "etcd temporary data store connection OK")],
+    ],
+)
+def test_a_line_that_only_resembles_a_known_cause_is_given_none(journal):
+    assert not any(line.cause for line in reduce(journal=journal))
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "[-]poststarthook/a failed: not finished",
+        "readyz check failed",
+        'rejected by webhook "shop.example.com"',
+        "Failed to unmarshal output for command: init",
+        "rke2-server.service changed start -> failed",
+        'MountVolume failed for pod "shop": hostPath type check failed',
+    ],
+)
+def test_routine_errors_are_not_quoted(message):
+    assert reduce(journal=[klog(message)]) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "strength"),
+    [
+        ("rke2: a library was not found", Strength.ERROR),
+        (klog("failed to list *v1.Secret: failed to decrypt"), Strength.ERROR),
+        (klog('MountVolume failed for pod "etcd-a": hostPath type check failed'), Strength.ERROR),
+        (klog("scheduler exited: odd"), Strength.EXIT),
+        ('invalid value "odd" for flag -size', Strength.KNOWN_EXIT),
+        (klog('Shutdown request received: "containerd exited: exit status 1"'), Strength.EFFECT),
+    ],
+)
+def test_a_line_is_rated_by_its_text_too(text, strength):
+    assert reduce(journal=[text])[0].strength is strength
+
+
+def test_a_shutdown_request_explains_the_next_slow_attempt():
+    shutdown = logrus("error", "Shutdown request received: odd")
+    journal = [900, STARTING, 300, shutdown, EXITED, STARTING, 1, WAITING]
+    assert reduce(journal=journal)[0].strength is Strength.EXIT
+
+
+def test_a_single_error_before_a_long_wait_is_quoted_only_as_a_last_resort():
+    journal = [300, NO_SUPERVISOR, 1, WAITING]
+    (line,) = reduce(journal=journal)
+    assert (line.cause, line.strength) == (None, Strength.HINT)
+    assert reduce(journal=journal, has_started=True) == []
+    assert [line.quote for line in reduce(journal=journal, kubelet=[klog("odd")])] == ["odd"]
+
+
+def test_a_repeated_error_that_has_stopped_is_over():
+    assert reduce(journal=[300, NO_SUPERVISOR, NO_SUPERVISOR, 1, WAITING]) == []
+
+
+def test_one_noisy_log_does_not_fill_the_card():
+    lines = reduce(journal=[klog("one"), klog("two"), klog("three")], kubelet=[klog("odd")])
+    assert [line.quote for line in lines] == ["three", "odd", "two"]
+
+
+def test_an_error_of_etcds_pod_comes_before_those_of_other_pods():
+    kubelet = [klog('odd pod="kube-system/etcd-a"'), klog('odd pod="kube-system/dns"')]
+    assert "etcd-a" in reduce(kubelet=kubelet)[0].quote
+
+
 def test_a_long_line_keeps_its_end():
     (line,) = reduce(journal=[logrus("fatal", f"{'0a' * 32} {'wrapped: ' * 900}the real reason")])
     assert line.quote.startswith("… wrapped")

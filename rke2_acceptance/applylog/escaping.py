@@ -13,6 +13,8 @@ _INVISIBLE_CHARACTERS = re.compile(
 
 def escape_invisible(text: str) -> str:
     r"""Spell out control, direction and zero-width characters as `\x1b`, except newline and tab."""
+    if text.isascii() and text.replace("\n", "").isprintable():
+        return text
     return _INVISIBLE_CHARACTERS.sub(
         lambda match: ascii(match[0])[1:-1].replace(r"\r", r"\x0d"), text
     )

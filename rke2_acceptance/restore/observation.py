@@ -19,7 +19,7 @@ from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles, build_root_request
 from rke2_acceptance.components.nodes.setting_keys import get_value
-from rke2_acceptance.components.nodes.startup import Startup, parse_settings
+from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE, Startup, parse_settings
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.components.restore.reset import (
     MAX_OUTPUT_BYTES,
@@ -324,13 +324,13 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
         raise ParseError("it is incomplete")
     now = get_number("now")
     last_start = get_number("restarted", get_number("started", now))
-    is_guard_loaded = scripts.GUARD_FILE in " ".join(lines["drop-ins"])
+    is_guard_loaded = RESTORE_GUARD_FILE in " ".join(lines["drop-ins"])
     return NodeState(
         node,
         machine=lines["machine"][0],
         record=_parse_record("".join(lines["attempt"]), "".join(lines["record"])),
         markers=frozenset(lines["marker"]),
-        has_guard=is_guard_loaded and scripts.GUARD_FILE in lines["drop-in-file"],
+        has_guard=is_guard_loaded and RESTORE_GUARD_FILE in lines["drop-in-file"],
         is_busy=bool(lines["busy"]),
         unit_state=get_text("unit"),
         has_listeners=bool(lines["listens"]),

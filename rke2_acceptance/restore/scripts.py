@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 STATE_DIR: Final = "/var/lib/rke2-restore"
 """It is outside RKE2's directories, so that the guard outlasts their removal."""
-GUARD_FILE: Final = "91-rke2-restore.conf"
 SERVER_DROP_IN: Final = "zzz-restore-server.yaml"
 TOKEN_DROP_IN: Final = "zzz-restore-token.yaml"
 SYSTEM_PATHS: Final = {

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from rke2_acceptance.health.examination.examine import examine_nodes
 from rke2_acceptance.lab.components.nodes import power
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.lab.model.host import LinkState
@@ -21,6 +22,7 @@ from selftests.restore.harness import (
     SERVER_DIR,
     THIRD,
     WITHOUT_API,
+    LabClient,
     RestoreLab,
 )
 
@@ -172,6 +174,14 @@ def test_status_advises_nothing_else_while_a_restore_is_open(lab, is_abandoned):
     else:
         lab.finish()
     assert "restore status" not in read_status()
+
+
+def test_health_does_not_advise_starting_a_guarded_node(lab):
+    lab.begin()
+    lab.obey(lab.advance(until="stop"))
+    (explanation,) = examine_nodes(lab.cluster, LabClient(lab), [lab.cluster.node(AGENT)])
+    assert "start guard" in explanation.examined[0]
+    assert "restore status" in explanation.fix[0]
 
 
 def test_a_damaged_archive_is_not_the_new_snapshot(lab):

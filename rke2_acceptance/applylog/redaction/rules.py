@@ -8,7 +8,7 @@ thing and is not its value.
 import re
 from bisect import bisect_left
 from collections.abc import Container, Iterator, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from rke2_acceptance.applylog.redaction.secret_names import (
     QUOTE_PATTERN,
@@ -100,7 +100,6 @@ _HEADER_PATTERNS = {
     ";": re.compile(r"(?m)^\"?[\w.-]++\"?(?>;\"?[\w.-]++\"?)++$"),
 }
 _SECRET_COLUMN = re.compile(rf"(?i)\"?[\w .()/%#-]{{0,64}}{SECRET_NAME_PATTERN}\"?")
-_SECRET_KEYWORD = re.compile(rf"(?i){SECRET_NAME_PATTERN}")
 _COLUMN_GAP = re.compile(r"( {2,}|\t+)")
 _HARMLESS_CELL = re.compile(r"\d{1,4}|-*|<none>")
 
@@ -113,27 +112,47 @@ SECRET_KIND_LINE = "\nkind: Secret\n"
 """Put before a text, this line makes its `data` count as a Secret's."""
 
 
-def _build_prefix_rule(pattern: str, suffix: str = "") -> tuple[re.Pattern[str], str]:
+class Rule(NamedTuple):
+    """A pattern and its replacement.
+
+    Attributes:
+        keywords: Texts in lower case, one of which is part of every match. Looking for them is
+            much faster than a search for a pattern that does not start with a fixed text.
+    """
+
+    pattern: re.Pattern[str]
+    replacement: str
+    keywords: tuple[str, ...] = ("",)
+
+
+def _build_prefix_rule(pattern: str, *keywords: str, suffix: str = "") -> Rule:
     """Return a rule that hides the text between the pattern's first group and `suffix`."""
-    return re.compile(f"{pattern}{suffix}"), rf"\g<1>{REDACTED_MARKER}{suffix}"
+    replacement = rf"\g<1>{REDACTED_MARKER}{suffix}"
+    return Rule(re.compile(f"{pattern}{suffix}"), replacement, keywords or ("",))
 
 
 _PROSE_RULES = (
     _build_prefix_rule(
-        rf"(?i)(\b(?:pass(?:word|wd|phrase)|token){_CONNECTING_WORDS}){_RANDOM_LOOKING_WORD}"
+        rf"(?i)(\b(?:pass(?:word|wd|phrase)|token){_CONNECTING_WORDS}){_RANDOM_LOOKING_WORD}",
+        "pass",
+        "token",
     ),
     # Names of Secrets are in lower case.
     _build_prefix_rule(
-        rf"(\b[Ss]ecret{_CONNECTING_WORDS})(?=[\w~+.=-]{{0,64}}?[A-Z])(?=[\w~+.=-]{{0,64}}?[a-z]){_RANDOM_LOOKING_WORD}"
+        rf"(\b[Ss]ecret{_CONNECTING_WORDS})(?=[\w~+.=-]{{0,64}}?[A-Z])(?=[\w~+.=-]{{0,64}}?[a-z]){_RANDOM_LOOKING_WORD}",
+        "secret",
     ),
     _build_prefix_rule(
         rf"(?i)(\bsecret[ \t]{{1,4}}value[ \t]{{1,4}}(?:(?:is|was)[ "
-        rf"\t]{{1,4}})?){_NOT_REDACTED}\S++"
+        rf"\t]{{1,4}})?){_NOT_REDACTED}\S++",
+        "secret",
     ),
     _build_prefix_rule(
         r"(?i)(\b(?:pass(?:word|wd|phrase)|identified(?:[ \t]{1,4}with[ \t]{1,4}\S{1,64})?"
         rf"[ \t]{{1,4}}by)[ "
-        rf"\t]{{1,4}}(?P<q>{QUOTE_PATTERN})){_NOT_REDACTED}(?:(?!(?P=q))[^\n]){{1,512}}"
+        rf"\t]{{1,4}}(?P<q>{QUOTE_PATTERN})){_NOT_REDACTED}(?:(?!(?P=q))[^\n]){{1,512}}",
+        "pass",
+        "identified",
     ),
 )
 
@@ -144,51 +163,65 @@ _OPTION_RULES = (
     # These commands take a password after a short option.
     _build_prefix_rule(
         r"(\b(?:mysql(?:dump|admin|show|check)?|mariadb(?:-dump|-admin)?|sshpass)"
-        rf"{_OTHER_ARGUMENTS}-p[ \t]?){_SECRET_ARGUMENT}"
+        rf"{_OTHER_ARGUMENTS}-p[ \t]?){_SECRET_ARGUMENT}",
+        "mysql",
+        "mariadb",
+        "sshpass",
     ),
     _build_prefix_rule(
         r"(\b(?:docker|podman|nerdctl|helm|oras|crane|skopeo|az|oc)(?:[ \t]++[a-z]++){0,3}?"
-        rf"[ \t]++login{_OTHER_ARGUMENTS}-p[ \t]++){_SECRET_ARGUMENT}"
+        rf"[ \t]++login{_OTHER_ARGUMENTS}-p[ \t]++){_SECRET_ARGUMENT}",
+        "login",
     ),
-    _build_prefix_rule(rf"(\bredis-cli{_OTHER_ARGUMENTS}-a[ \t]++){_SECRET_ARGUMENT}"),
+    _build_prefix_rule(rf"(\bredis-cli{_OTHER_ARGUMENTS}-a[ \t]++){_SECRET_ARGUMENT}", "redis-cli"),
     _build_prefix_rule(
         rf"(\bldap(?:search|modify|add|delete|passwd|whoami){_OTHER_ARGUMENTS}-w[ "
-        rf"\t]?){_SECRET_ARGUMENT}"
+        rf"\t]?){_SECRET_ARGUMENT}",
+        "ldap",
     ),
     _build_prefix_rule(rf"(-pass(?:in|out)?[ \t]++pass:){_SECRET_ARGUMENT}"),
 )
 
 REDACTION_RULES = (
     # An RKE2 or k3s join token keeps its `K10` prefix. A bootstrap token has no prefix.
-    (re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER),
+    Rule(re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER),
     # The end of a join token whose beginning was shortened.
     _build_prefix_rule(r"(::(?<=[0-9a-f]{4}::)(?:server|node):)(?!\[redacted\])[^\s\"'\\<>&,;]++"),
-    (re.compile(r"(?<![A-Za-z0-9.])[a-z0-9]{6}\.[a-z0-9]{16}(?![A-Za-z0-9.])"), REDACTED_MARKER),
-    _build_prefix_rule(r"(?i)(token\W{1,8})[0-9a-f]{32}(?![0-9a-f])"),
-    (_VENDOR_TOKEN, REDACTED_MARKER),
-    _build_prefix_rule(r"(?i)\b(bearer\s{1,4})[A-Za-z0-9._~+/=-]{16,}+"),
-    _build_prefix_rule(r"\b([Bb]asic\s{1,4})(?=[a-z]{0,64}[A-Z0-9+/=])[A-Za-z0-9+/]{16,}+={0,2}"),
-    _build_prefix_rule(
-        rf"({QUOTE_PATTERN}auth{QUOTE_PATTERN}\s{{0,4}}:\s{{0,4}}{QUOTE_PATTERN})[A-Za-z0-9+/=]{{8,}}+"
+    Rule(
+        re.compile(r"(?<![A-Za-z0-9.])[a-z0-9]{6}\.[a-z0-9]{16}(?![A-Za-z0-9.])"), REDACTED_MARKER
     ),
-    _build_prefix_rule(r"(?i)((?:set-)?cookie2?:[ \t]*+)(?!\[redacted\])[^\r\n]++"),
+    _build_prefix_rule(r"(?i)(token\W{1,8})[0-9a-f]{32}(?![0-9a-f])", "token"),
+    Rule(_VENDOR_TOKEN, REDACTED_MARKER),
+    _build_prefix_rule(r"(?i)\b(bearer\s{1,4})[A-Za-z0-9._~+/=-]{16,}+", "bearer"),
+    _build_prefix_rule(
+        r"\b([Bb]asic\s{1,4})(?=[a-z]{0,64}[A-Z0-9+/=])[A-Za-z0-9+/]{16,}+={0,2}", "basic"
+    ),
+    _build_prefix_rule(
+        rf"({QUOTE_PATTERN}auth{QUOTE_PATTERN}\s{{0,4}}:\s{{0,4}}{QUOTE_PATTERN})[A-Za-z0-9+/=]{{8,}}+",
+        "auth",
+    ),
+    _build_prefix_rule(r"(?i)((?:set-)?cookie2?:[ \t]*+)(?!\[redacted\])[^\r\n]++", "cookie"),
     # A Ceph key.
-    (re.compile(r"(?<![A-Za-z0-9+/])AQ[A-Za-z0-9+/]{36}=="), REDACTED_MARKER),
+    Rule(re.compile(r"(?<![A-Za-z0-9+/])AQ[A-Za-z0-9+/]{36}=="), REDACTED_MARKER, ("aq",)),
     # A truncated Ceph key, which is recognizable because keys start with their creation time.
-    (
+    Rule(
         re.compile(
             r"(?<![A-Za-z0-9+/])AQ[A-D][A-Za-z0-9+/]{9,36}={0,2}(?=\s{0,8}(?:…|\.{3})?\s{0,8}\Z)"
         ),
         REDACTED_MARKER,
+        ("aq",),
     ),
     # Passwords in keepalived, Redis and netrc files.
-    _build_prefix_rule(r"(?im)^([ \t]*(?:auth_pass|requirepass|masterauth)[ \t]++)[^\s;]++"),
-    _build_prefix_rule(r"(?i)(\blogin[ \t]+\S{1,128}+[ \t]+password[ \t]+)\S++"),
+    _build_prefix_rule(
+        r"(?im)^([ \t]*(?:auth_pass|requirepass|masterauth)[ \t]++)[^\s;]++", "pass", "masterauth"
+    ),
+    _build_prefix_rule(r"(?i)(\blogin[ \t]+\S{1,128}+[ \t]+password[ \t]+)\S++", "login"),
     *_PROSE_RULES,
     *_OPTION_RULES,
     _build_prefix_rule(
         r"(?i)(authorization\\{0,7}[\"']?\s{0,4}[:=]\s{0,4}\\{0,7}[\"']?"
-        r"(?>(?:basic|bearer|token|digest|negotiate)\s{1,4})?+)(?!\[redacted\])[^\s\"'\\,]++"
+        r"(?>(?:basic|bearer|token|digest|negotiate)\s{1,4})?+)(?!\[redacted\])[^\s\"'\\,]++",
+        "authorization",
     ),
     _build_prefix_rule(r"(://[^\s/:@\"'<>]{0,256}+:)[^\s/\"'<>]{1,1024}", suffix="@"),
     _build_prefix_rule(r"(://)[A-Za-z0-9_-]{20,256}+", suffix="@"),
@@ -211,12 +244,11 @@ REDACTION_RULES = (
         r"(?<!\S)((?:-u|--user|--proxy-user)[ =][\"']?[^\s:\"']{1,128}+:)[^\s\"']++"
     ),
     # After a template error, kubectl dumps the whole object, including a Secret's data.
-    (re.compile(r"map\[string\](?:interface ?\{\}|any)\{[^\n]*+"), REDACTED_MARKER),
+    Rule(re.compile(r"map\[string\](?:interface ?\{\}|any)\{[^\n]*+"), REDACTED_MARKER),
     # Encrypted values of etcd: the prefix is the evidence, the ciphertext (any bytes) is not.
     _build_prefix_rule(r"(k8s:enc:[a-z]{1,16}:v\d{1,3}:[^:\s]{1,253}+:)(?=[^\s\"'`)\]])[\s\S]*+"),
     _build_prefix_rule(r"(azhzOmVuYz)[A-Za-z0-9+/=_-]++"),
 )
-"""Pairs of a pattern and its replacement."""
 
 
 def is_object_name(text: str) -> bool:
@@ -272,8 +304,6 @@ def _is_ordinary_word(word: str) -> bool:
 
 def hide_secret_fields(text: str) -> str:
     """Hide the values of name/value pairs, XML elements and columns that have secret-like names."""
-    if not _SECRET_KEYWORD.search(text):
-        return text
     text = _SECRET_XML_ELEMENT.sub(_hide_element, _hide_name_value_pairs(text))
     for separator, header_pattern in _HEADER_PATTERNS.items():
         text = _hide_secret_columns(text, separator, header_pattern)
@@ -385,7 +415,7 @@ def hide_secret_objects(text: str) -> str:
 
     This also hides the data of a ConfigMap in the same text.
     """
-    return _hide_yaml_data(_hide_json_data(text)) if _SECRET_KIND.search(text) else text
+    return _hide_yaml_data(_hide_json_data(text)) if get_secret_kind_line(text) else text
 
 
 def _hide_json_data(text: str) -> str:

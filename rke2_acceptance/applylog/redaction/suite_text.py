@@ -30,11 +30,8 @@ _MAX_PHRASE_LENGTH: Final = 4096
 
 def list_source_files() -> list[Path]:
     """Return the modules whose text can reach the console, the log or a report."""
-    package = (
-        path
-        for path in PACKAGE_DIR.rglob("*.py")
-        if set(_EXCLUDED_DIRECTORIES).isdisjoint(path.parents)
-    )
+    excluded = tuple(f"{directory}/" for directory in _EXCLUDED_DIRECTORIES)
+    package = (path for path in PACKAGE_DIR.rglob("*.py") if not str(path).startswith(excluded))
     return [*package, *(SUITE_DIR / "tests").rglob("*.py"), *(SUITE_DIR / "fixtures").rglob("*.py")]
 
 
@@ -91,12 +88,14 @@ def _load_literals() -> str:
     return "\0".join(strings) + "\0"
 
 
-def _extract_strings(constant: object) -> Iterator[str]:
-    """Yield every string in a compiled constant, including nested code and tuples."""
-    if isinstance(constant, str):
-        yield constant
-    elif isinstance(constant, CodeType):
-        yield from _extract_strings(constant.co_consts)
-    elif isinstance(constant, tuple | frozenset):
-        for item in constant:
-            yield from _extract_strings(item)
+def _extract_strings(code: CodeType | None) -> Iterator[str]:
+    """Yield every string in compiled code, including nested code and tuples."""
+    pending: list[object] = [code]
+    while pending:
+        constant = pending.pop()
+        if isinstance(constant, str):
+            yield constant
+        elif isinstance(constant, CodeType):
+            pending += constant.co_consts
+        elif isinstance(constant, tuple | frozenset):
+            pending += constant

@@ -52,6 +52,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import HostCommand
 
+RESTORE_GUARD_FILE: Final = "91-rke2-restore.conf"
+"""The drop-in with which a gated restore keeps RKE2 from starting out of turn."""
 _UNIT_DIRECTORY: Final = "/etc/systemd/system"
 
 

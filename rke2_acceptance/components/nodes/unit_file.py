@@ -38,12 +38,14 @@ class Service:
         environment: The variables that `Environment` sets.
         unset: The names and assignments in `UnsetEnvironment`.
         environment_files: The path of each `EnvironmentFile`, and whether it must exist.
+        drop_ins: The paths of the drop-ins.
     """
 
     commands: tuple[tuple[str, ...], ...] = field(default=(), repr=False)
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     unset: frozenset[str] = field(default=frozenset(), repr=False)
     environment_files: tuple[tuple[str, bool], ...] = ()
+    drop_ins: tuple[str, ...] = ()
 
     def build_environment(self, files: Iterable[PrivateFile]) -> dict[str, str]:
         """Return the variables of the process. Those in files override those in the unit."""
@@ -83,7 +85,8 @@ def parse_service(
     if b"[Service]" not in main:
         return Service()
     settings: dict[str, list[str]] = {}
-    for file in (PrivateFile(unit, main), *sort_drop_ins([*loaded, *drop_ins])):
+    ordered = sort_drop_ins([*loaded, *drop_ins])
+    for file in (PrivateFile(unit, main), *ordered):
         for key, value in _list_service_settings(file.read_text()):
             if value:
                 resolved = re.sub("%.", lambda match: specifiers.get(match[0], match[0]), value)
@@ -106,6 +109,7 @@ def parse_service(
             for value in settings.get("EnvironmentFile", ())
             if value.startswith(("/", "-/"))
         ),
+        tuple(file.path for file in ordered),
     )
 
 

@@ -127,9 +127,13 @@ def _redact_cache(cache: pytest.Cache) -> None:
     """Redact the test ids that pytest caches. Values under other keys are not changed."""
 
     def store(key: str, value: object) -> None:
-        pytest.Cache.set(
-            cache, key, REDACTOR.redact_value(value) if key.startswith("cache/") else value
-        )
+        if key == "cache/nodeids" and isinstance(value, list):
+            # pytest stores the ids of all earlier runs again, and those can be many thousands.
+            stored = set(cache.get(key, []))
+            value = [name if name in stored else REDACTOR.redact_value(name) for name in value]
+        elif key.startswith("cache/"):
+            value = REDACTOR.redact_value(value)
+        pytest.Cache.set(cache, key, value)
 
     vars(cache)["set"] = store
 

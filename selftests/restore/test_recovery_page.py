@@ -46,6 +46,16 @@ def test_a_restore_is_rehearsed(run_line, tmp_path):
     assert sum("restore" in line for line in log_lines(tmp_path)) == 1
 
 
+def test_no_drill_or_roll_begins_while_a_restore_is_open(run_line, tmp_path):
+    assert run_line(RESTORE.splitlines()[0]).status == 0
+    drill = suite("--lab", "--gate=C.6", "--authorize=Lead", f"--reports={tmp_path}")
+    assert drill.status == 1
+    assert "a restore is open" in drill.text
+    roll = run_line(ROLLBACK.splitlines()[0])
+    assert roll.status == 1
+    assert "is still open" in roll.text
+
+
 def test_a_rollback_is_rehearsed_and_ends_the_roll(run_line):
     text = follow(run_line, ROLLBACK)
     assert "Install RKE2 v1.36.3+rke2r1" in text

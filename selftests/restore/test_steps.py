@@ -2,6 +2,7 @@
 
 import shutil
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -140,7 +141,8 @@ def test_a_second_start_has_its_own_timeout_and_needs_the_database(lab):
 def test_a_server_that_fails_twice_is_not_started_a_third_time(lab):
     def fail():
         lab.on(FIRST, "rke2-killall.sh")
-        lab.world.hosts[FIRST].units["rke2-server.service"].active = "failed"
+        units = lab.world.hosts[FIRST].units
+        units["rke2-server.service"] = replace(units["rke2-server.service"], active="failed")
 
     lab.begin()
     lab.obey(lab.advance(until="start"))

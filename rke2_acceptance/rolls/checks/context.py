@@ -58,6 +58,7 @@ class RollContext(Context):
         note: Shows a sentence to the operator, such as what to do next.
         add_history: Gives the context of a health check what this workstation's log knows.
         list_open_undos: Returns the undos that are still open in this workstation's log.
+        get_open_restore: Returns the id of the restore that is open in that log, or "".
         require_custom_checks: Runs the operator's own checks, and raises unless they pass.
         require_working_network: Runs the network test, and raises unless it passes.
         remove_test_pods: Removes what network tests have left, and raises unless it is gone.
@@ -74,6 +75,7 @@ class RollContext(Context):
     note: Callable[[str], None] = lambda _: None
     add_history: Callable[[HealthContext], HealthContext] = lambda context: context
     list_open_undos: Callable[[], Iterable[GateRecord]] = tuple
+    get_open_restore: Callable[[], str] = str
     require_custom_checks: Callable[[RollContext], None] = end_speculation
     require_working_network: Callable[[RollContext], None] = end_speculation
     remove_test_pods: Callable[[RollContext], None] = end_speculation

@@ -54,6 +54,11 @@ def find_blocking_reason(
         return (
             f"{frozen[0].summary}; do NOT retry: drills are locked until the cluster has recovered"
         )
+    if gate.needs_authorization and not attest_only and run.ledger.read().open_restore:
+        return Finding(
+            "a restore is open, and its guard would keep a stopped node from starting again",
+            hint="finish or abandon it; see `rke2-acceptance restore status`",
+        )
     restore_gate = run.graph.rules.restore_gate or ""
     follows_restore = restore_gate in gate.depends_on and not attest_only
     if follows_restore and run.effective_verdicts.get(restore_gate) is Verdict.DEFERRED:

@@ -287,12 +287,14 @@ def _format_option(finding: Finding) -> str:
 
 
 def _check_no_open_undo(roll: RollContext) -> Findings:
-    """Return a finding for each open undo in this log, and for the latch that any run may set."""
+    """Return a finding for each open undo or restore in this log, and for any run's latch."""
     hint = Diagnose(f"{COMMAND.log} status")
     findings = [
         Finding(f"the undo {undo.gate} is still open", details=[undo.summary], hint=hint)
         for undo in roll.list_open_undos()
     ]
+    if restore_id := roll.get_open_restore():
+        findings.append(Finding(f"the restore {restore_id} is still open", hint=hint))
     locks = DrillLocks(roll.cluster, roll.client, {})
     if not findings and "latch" in locks.list_flags():
         findings.append(locks.describe_latch())

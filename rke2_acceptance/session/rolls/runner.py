@@ -205,6 +205,7 @@ class RollRunner:
             note=run.add_note,
             add_history=partial(add_health_history, run, roll),
             list_open_undos=lambda: run.ledger.read().open_undos,
+            get_open_restore=lambda: run.ledger.read().open_restore,
             require_custom_checks=self._custom_checks.require_passing,
             require_working_network=self._network_test.require_passing,
             remove_test_pods=self._network_test.remove_test_pods,

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from bench.relay import RelayProcess
 
 # The node's own health checks take three rounds of commands, each of which opens an SSH channel.
-_MAX_ROUND_TRIPS: Final = 26
+# A host's first command with sudo goes alone, so that a refusal cannot lock the account.
+_MAX_ROUND_TRIPS: Final = 27
 _MAX_COST_RATIO: Final = 3.0
 _MAX_LOGIN_RATIO: Final = 2
 _TARGET: Final = "v1.36.4+rke2r1"

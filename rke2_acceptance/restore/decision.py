@@ -105,7 +105,7 @@ class _Restore:
     def _check_attempt_can_continue(self) -> Iterator[Finding]:
         """Yield a finding if the attempt was abandoned, or the nodes no longer agree with it."""
         attempt = self.attempt
-        replace = f'the lead may begin anew: add `--replace="{attempt.id}: REASON"` to `before`'
+        replace = f'the lead may begin again: add `--replace="{attempt.id}: REASON"` to `before`'
         has_reset = attempt.has_reset or bool(self.list_marked("started"))
         if self.list_marked("cancelled") or (attempt.is_over and not has_reset):
             hint = "`rke2-acceptance restore abandon` shows what is left of the way back"

@@ -388,8 +388,7 @@ H13.stopped:
   policy: [caused-by-restart]
   meaning: The unit of RKE2 or keepalived is not running on a node.
   repair: >-
-    Find out in its journal why it stopped. Unless it was stopped for maintenance or a restore,
-    repair that and start the unit.
+    Unless it was stopped for maintenance or a restore, repair the cause and start the unit.
 
 H13.runtime:
   policy: [caused-by-restart]

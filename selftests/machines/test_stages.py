@@ -13,8 +13,8 @@ from machines.stages import Stage, resolve_selection
 FAULT_NAMES = {fault.name for fault in FAULTS}
 
 
-def test_the_default_run_has_the_drills_the_restore_real_pods_and_a_fault():
-    assert resolve_selection([]) >= {Stage.DRILLS, Stage.RESTORE, Stage.PODS}
+def test_the_default_run_has_the_restore_real_pods_and_a_fault():
+    assert resolve_selection([]) >= {Stage.RESTORE, Stage.PODS}
     assert resolve_selection([]) & FAULT_NAMES
 
 

@@ -32,7 +32,6 @@ def _verify_basics(directory: Path, step: Step) -> None:
         overlay.verify_overlay()
     with step("real pods: health is green"):
         require_health_passes(directory / "health")
-    upgrade.verify_readiness(directory, step)
     network.verify_healthy(directory, step)
     causes.verify_causes(directory, step, causes.QUICK_FAULTS)
 

@@ -30,12 +30,6 @@ _SETTINGS_GATES: Final = ("configuration", "rejoin", "prerequisites", "target-se
 _SETTINGS_CODES: Final = ("H13.configuration", "H37.")
 
 
-def verify_readiness(directory: Path, step: Step) -> None:
-    """Run the steps that upgrade nothing, for which CI has time."""
-    workstation = upgrade_playbook.Workstation(directory, health.write_health_inventory())
-    run_until_failure(step, _READINESS_STEPS, workstation, "real pods: ")
-
-
 def verify_upgrade(directory: Path, step: Step) -> None:
     """Run the steps of the stage in order, and stop at the first one that fails."""
     workstation = None
@@ -109,13 +103,10 @@ def _verify_playbook(workstation: Workstation) -> None:
     lab.wait_until_healthy()
 
 
-_READINESS_STEPS: Final = {
-    "`upgrade check` passes without a warning about settings": _verify_ready,
-    "`cluster-reset: true` fails `upgrade check`": _verify_cluster_reset_fails,
-}
 _STEPS: Final = {
     "health passes without a warning about settings": _verify_health,
-    **_READINESS_STEPS,
+    "`upgrade check` passes without a warning about settings": _verify_ready,
+    "`cluster-reset: true` fails `upgrade check`": _verify_cluster_reset_fails,
     "the playbook upgrades every node without a warning about settings": _verify_playbook,
     "health still passes after the upgrade": _verify_health,
 }

@@ -8,12 +8,13 @@ from machines import __main__ as cli
 from machines import dirs
 from machines.errors import LabError
 from machines.faults import FAULTS
-from machines.stages import Stage, resolve_selection
+from machines.stages import DEFAULT_FAULTS, Stage, resolve_selection
 
 FAULT_NAMES = {fault.name for fault in FAULTS}
 
 
 def test_the_default_run_has_the_restore_real_pods_and_a_fault():
+    assert DEFAULT_FAULTS <= FAULT_NAMES
     assert resolve_selection([]) >= {Stage.RESTORE, Stage.PODS}
     assert resolve_selection([]) & FAULT_NAMES
 

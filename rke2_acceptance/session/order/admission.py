@@ -49,12 +49,14 @@ def find_blocking_reason(
     `attest_only` means that the gate will be attested instead of run, which needs fewer
     prerequisites.
     """
-    frozen = run.ledger.read().undo_tracker.frozen
-    if frozen and gate.needs_authorization and not attest_only:
+    log = run.ledger.read()
+    frozen = log.undo_tracker.frozen
+    runs_drill = gate.needs_authorization and not attest_only
+    if frozen and runs_drill:
         return (
             f"{frozen[0].summary}; do NOT retry: drills are locked until the cluster has recovered"
         )
-    if gate.needs_authorization and not attest_only and run.ledger.read().open_restore:
+    if log.open_restore and runs_drill:
         return Finding(
             "a restore is open, and its guard would keep a stopped node from starting again",
             hint="finish or abandon it; see `rke2-acceptance restore status`",

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 from rke2_acceptance.drills.availability.timeline import TimelineMark, render_timeline_svg
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
 
-    from rke2_acceptance.drills.availability.gaps import Availability
+    from rke2_acceptance.drills.availability.gaps import AllowedGap, Availability
     from rke2_acceptance.drills.availability.sampler import Sampler
     from rke2_acceptance.drills.availability.samples import RecordSink
 
@@ -77,6 +77,12 @@ class AvailabilityMonitor:
         now = self._sampler.elapsed
         self.marks.append(TimelineMark(now, name))
         return now
+
+    def sample_until_gap_ends(self, allowed_gaps: Sequence[AllowedGap]) -> None:
+        """Keep sampling until an API outage in progress has ended or is no longer allowed."""
+        assert self._sampler is not None
+        if deadlines := [allowance.at + allowance.within for allowance in allowed_gaps]:
+            self._sampler.sample_until_gap_ends(max(deadlines))
 
     def stop_and_measure(self) -> Availability:
         """Stop sampling if it is still running, and return the measurements."""

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from functools import wraps
-from typing import TYPE_CHECKING, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
+_NEXT_URL: Final = re.compile(r"[,\s](?=[a-z]{1,16}://)")
+_SCHEME: Final = re.compile(r"[^:]*+://")
+_PASSWORD_PARAMETER: Final = re.compile(r"(?i)(?:password|pwd)=('[^']++|[^&\s]++)")
+
 _listeners: set[Callable[[str], object]] = set()
+_password_listeners: set[Callable[[str, str], object]] = set()
 
 
 def add_secret_listener(listener: Callable[[str], object]) -> None:
@@ -26,6 +32,36 @@ def register_secret(secret: str) -> None:
     """Have the secret redacted wherever it appears, for example in a journal."""
     for listener in _listeners:
         listener(secret)
+
+
+def add_password_listener(listener: Callable[[str, str], object]) -> None:
+    """Call the function with every password that a parser finds from now on, and its user."""
+    _password_listeners.add(listener)
+
+
+def register_password(password: str, user: str = "") -> None:
+    """Have the password redacted like any secret, and also where only a piece of it appears."""
+    register_secret(password)
+    for listener in _password_listeners:
+        listener(password, user)
+
+
+def register_logins(value: str) -> None:
+    """Have the passwords in a setting or a variable redacted, if it has URLs or a DSN."""
+    for user, password in find_logins(value):
+        register_password(password, user)
+
+
+def find_logins(value: str) -> Iterator[tuple[str, str]]:
+    """Yield each user and password in a DSN or a list of URLs, however malformed they are."""
+    for url in _NEXT_URL.split(value):
+        scheme = _SCHEME.match(url)
+        login, _, location = url[scheme.end() if scheme else 0 :].rpartition("@")
+        user, _, password = login.partition(":")
+        if password and not location.startswith("sha256:"):
+            yield user, password
+        for parameter in _PASSWORD_PARAMETER.findall(url):
+            yield user, parameter.removeprefix("'")
 
 
 def without_traceback(parse: Callable[P, T]) -> Callable[P, T]:

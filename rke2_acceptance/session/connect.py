@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.queries.secrets import add_secret_listener
+from rke2_acceptance.queries.secrets import add_password_listener, add_secret_listener
 from rke2_acceptance.session.sudo_password import load_sudo_password
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
@@ -35,6 +35,7 @@ def create_client(cluster: Cluster, live: LiveLine) -> RemoteClient:
     """Return a client that connects on first use and registers its secrets for redaction."""
     prompt, register_secret = get_passphrase_prompt(), REDACTOR.add_secret
     add_secret_listener(register_secret)
+    add_password_listener(REDACTOR.add_password)
 
     def passphrase(path: str) -> str:
         live.clear()

@@ -17,7 +17,8 @@ HOSTILE = [
     *("<password ", "USER  TOKEN\n", "USER  TOKEN\na  b\n\n", "A  ", "a,token\n", "a,", "|token"),
     *("a |", "mysql ", "mysql -p", "docker login -a ", "secret value ", "password 'x"),
     *("password for a ", "PVE:a:", "$6$", "AQAA", "password: a\n  bbbbbbbb", "eyJa\n" + "a" * 16),
-    "hooks.slack.com/a/",
+    *("hooks.slack.com/a/", "://a:b ", "://a:b@c ", "a:b@", "a:b ", "a:b @tcp(", "@sha256:", "a:"),
+    *('parse "a:', 'invalid port ":', "address a", '","a:b@c', "%3A%2F%2Fa%3A", "password=a'"),
 ]
 
 

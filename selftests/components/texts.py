@@ -268,7 +268,7 @@ def startup_replies(config, role="server", drop_ins=()):
     command = (
         f'sudo -n sh -c \'printf "\\0file \\0"; systemctl cat {name} 2>/dev/null; '
         f"for path in /etc/systemd/system/{name}.d/*.conf "
-        f"$(systemctl show --value -p EnvironmentFiles {name}) "
+        f"$(systemctl show --value -p EnvironmentFiles {name}) /etc/rancher/rke2/registries.yaml "
         f'{CONFIG} {CONFIG}.d/* {CONFIG}.d/.*.*; do if [ -f "$path" ]; then '
         'printf "\\0file %s\\0" "$path"; head -c 262145 "$path" || exit; '
         'else printf "\\0none %s\\0" "$path"; fi; done\''

@@ -182,6 +182,41 @@ _OPTION_RULES = (
     _build_prefix_rule(rf"(-pass(?:in|out)?[ \t]++pass:){_SECRET_ARGUMENT}"),
 )
 
+_QUOTED_OPERAND = r"(?:[^\n]{1,512}?(?<!\\)(?=(?P=q))|\S++)"
+
+_PARSE_ERROR_RULES = (
+    # These errors repeat the piece of a password at which a parser of URLs gave up.
+    _build_prefix_rule(
+        rf"(invalid port (?P<q>{QUOTE_PATTERN}):)"
+        rf"(?:[^\n]{{1,512}}?(?=(?P=q) after host)|{_QUOTED_OPERAND})",
+        "invalid port",
+    ),
+    _build_prefix_rule(
+        r"((?:invalid URL escape |invalid host: ParseAddr\(|nonnumeric port: "
+        rf"|Port could not be cast to integer value as )(?P<q>{QUOTE_PATTERN})){_QUOTED_OPERAND}",
+        "invalid url escape",
+        "invalid host",
+        "nonnumeric port",
+        "port could not",
+    ),
+    _build_prefix_rule(
+        rf"(invalid character (?P<q>{QUOTE_PATTERN}))[^\n]{{1,16}}?(?=(?P=q) in host name)",
+        "in host name",
+    ),
+    _build_prefix_rule(
+        r"(address )(?![0-9a-fA-F:.\[\]]++ )\S{1,512}(?=: too many colons)", "too many colons"
+    ),
+    _build_prefix_rule(r"((?:lookup|address) tcp/)\S{1,512}(?=: unknown port)", "unknown port"),
+    _build_prefix_rule(
+        r"(default addr for network ')[^\n]{1,512}?(?=' unknown)", "default addr for network"
+    ),
+    # YAML takes an unquoted password that starts with `*` for an alias.
+    _build_prefix_rule(rf"(unknown anchor (?P<q>{QUOTE_PATTERN})){_QUOTED_OPERAND}", "anchor"),
+    _build_prefix_rule(
+        r"(cannot unmarshal !!\w{1,8} `)[^\n]{1,16}?(?=` into [\w.*]{0,32}Auth)", "cannot unmarshal"
+    ),
+)
+
 REDACTION_RULES = (
     # An RKE2 or k3s join token keeps its `K10` prefix. A bootstrap token has no prefix.
     Rule(re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER),
@@ -223,8 +258,13 @@ REDACTION_RULES = (
         r"(?>(?:basic|bearer|token|digest|negotiate)\s{1,4})?+)(?!\[redacted\])[^\s\"'\\,]++",
         "authorization",
     ),
-    _build_prefix_rule(r"(://[^\s/:@\"'<>]{0,256}+:)[^\s/\"'<>]{1,1024}", suffix="@"),
-    _build_prefix_rule(r"(://)[A-Za-z0-9_-]{20,256}+", suffix="@"),
+    *_PARSE_ERROR_RULES,
+    # The password in a URL that is itself a percent-encoded parameter.
+    _build_prefix_rule(
+        r"(?i)(%3A%2F%2F(?:[\w.-]|%40){0,256}+%3A)[\w.%+*~!'()-]{1,512}(?=%40)", "%3a%2f%2f"
+    ),
+    # A token in place of a URL's user name.
+    _build_prefix_rule(r"(://)[A-Za-z0-9_-]{20,256}+(?=(?::\[redacted\])?@)"),
     _build_prefix_rule(
         r"(://)(?=[\w-]{0,64}?[0-9])(?=[\w-]{0,64}?[a-z])(?=[\w-]{0,64}?[A-Z])[\w-]{8,256}+",
         suffix="@",

@@ -7,6 +7,10 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.passwords import (
+    register_passwords_by_line,
+    register_variable_passwords,
+)
 from rke2_acceptance.components.nodes.setting_keys import (
     FORMS,
     Form,
@@ -15,6 +19,7 @@ from rke2_acceptance.components.nodes.setting_keys import (
 )
 from rke2_acceptance.components.nodes.setting_values import WORDS, reduce_settings, reduce_value
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.kube.nodes import SETTINGS_BY_VARIABLE
 from rke2_acceptance.queries.secrets import without_traceback
@@ -75,7 +80,11 @@ def list_config_files_in_load_order(
 @without_traceback
 def parse_config_file(file: PrivateFile) -> ConfigFile:
     """Parse one configuration file into digests and values that may be kept."""
-    document = parse_yaml_file(file)
+    try:
+        document = parse_yaml_file(file)
+    except InconclusiveError:
+        register_passwords_by_line(file)
+        raise
     entries = []
     misspelled = {}
     for written_key, value in document.entries:
@@ -121,6 +130,7 @@ def parse_flags(arguments: Sequence[str]) -> ConfigValues:
 
 def parse_variables(variables: Mapping[str, str]) -> ConfigValues:
     """Return the settings that RKE2 takes from its environment."""
+    register_variable_passwords(variables)
     settings: dict[str, list[str]] = {}
     for name, key in (SETTINGS_BY_VARIABLE | _CREDENTIALS_BY_VARIABLE).items():
         if variables.get(name):

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, FORMS, Form, is_credential
 from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.queries.secrets import register_secret
+from rke2_acceptance.queries.secrets import register_logins, register_password, register_secret
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -111,6 +111,8 @@ def reduce_value(key: str, text: str) -> str:
     """Return what may be kept of a setting's value, and have it redacted if it is a credential."""
     value = text.strip()
     form = FORMS.get(key, Form.OTHER)
+    if "://" in value or form is Form.DATASTORE or "proxy" in f"{key} {value}".lower():
+        register_logins(value)
     # RKE2 replaces credentials by asterisks on its Node.
     if is_credential(key) and value.strip("*"):
         return _reduce_credential(form, value)
@@ -137,10 +139,9 @@ def _reduce_credential(form: Form, value: str) -> str:
         token.digest = parse_token(value)
         return token
     if form is Form.DATASTORE:
-        login, _, location = value.split("://", 1)[-1].rpartition("@")
-        register_secret(login.partition(":")[2])
+        location = value.split("://", 1)[-1].rpartition("@")[2]
         return _hide(location.partition("?")[0] or value)
-    register_secret(value)
+    register_password(value)
     return _hide(value)
 
 

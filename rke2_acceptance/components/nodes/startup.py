@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import posixpath
+from contextlib import suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH, register_registry_passwords
 from rke2_acceptance.components.nodes.private_files import (
     MAX_PATH_LENGTH,
     PrivateFile,
@@ -137,6 +139,7 @@ class Startup(Observer):
         read = self.observer_for(PrivateFiles).read
         name = get_rke2_unit_name(node)
         files = split_files((yield build_startup_request(self.cluster, node)))
+        register_registry_passwords(files.get(REGISTRIES_PATH, PrivateFile(REGISTRIES_PATH)))
         drop_ins = _match_files(files, f"{_UNIT_DIRECTORY}/{name}.d/*.conf")
         try:
             service = _parse_service(files.get("", PrivateFile("")), name, node.name, drop_ins)
@@ -169,11 +172,15 @@ _parse_service: Final = lru_cache(maxsize=1024)(parse_service)
 
 
 def build_startup_request(cluster: Cluster, node: Node) -> HostCommand:
-    """Return the request for the unit, its environment files and the default configuration."""
+    """Return the request for the unit, its environment files and the default configuration.
+
+    It includes registries.yaml, whose passwords must be known before any text of the node is shown.
+    """
     name = get_rke2_unit_name(node)
     words = (
         f"{_UNIT_DIRECTORY}/{name}.d/*.conf",
         f"$(systemctl show --value -p EnvironmentFiles {name})",
+        REGISTRIES_PATH,
         *_list_config_patterns(CONFIG_PATH),
     )
     return build_read_request(cluster, node, " ".join(words), f"systemctl cat {name} 2>/dev/null")
@@ -215,9 +222,14 @@ def parse_unit_settings(service: Service, environment: Iterable[PrivateFile]) ->
 
 def parse_settings(node: Node, unit: UnitSettings, files: Iterable[PrivateFile]) -> StartupSettings:
     """Return the settings as RKE2 combines them: variables, then files, then flags."""
+    remaining = iter(files)
     try:
-        configs = tuple(map(parse_config_file, files))
+        configs = tuple(map(parse_config_file, remaining))
     except InconclusiveError as error:
+        # The later files are parsed only to register their secrets.
+        for file in remaining:
+            with suppress(InconclusiveError):
+                parse_config_file(file)
         (finding,) = split_into_findings(error)
         cause = f"unreadable configuration on {node.name}"
         raise type(error)(Finding(finding, where=node.name, cause=cause)) from None

@@ -11,7 +11,9 @@ from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_n
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.journal import build_timestamp_command, parse_epoch_timestamp
+from rke2_acceptance.components.nodes.passwords import register_registry_passwords
 from rke2_acceptance.components.nodes.path_lookup import query_paths
+from rke2_acceptance.components.nodes.private_files import PrivateFiles
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import reduce_settings
 from rke2_acceptance.components.nodes.start_rules import identity, server_url, tokens
@@ -113,17 +115,27 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
             _check_token(ctx, node),
             check_node_prerequisites(ctx, node),
         ]
-    clock, logs, results, ports, peers_have_quorum = yield (
+    clock, logs, results, ports, peers_have_quorum, _ = yield (
         build_timestamp_command(ctx.cluster, node.name),
         build_log_requests(ctx.cluster, node),
         [or_unknown(collect_findings(rule)) for rule in rules],
         or_unknown(_probe_ports(ctx, node)),
         _query_peer_quorum(ctx, node),
+        or_unknown(_register_moved_registry_passwords(ctx, node)),
     )
     findings = [Finding(row) for rows in results if not isinstance(rows, Unknown) for row in rows]
     violations = [finding for finding in findings if finding.level is Level.FAIL]
     now = parse_stdout(require_success(clock), parse_epoch_timestamp)
     return Evidence(state, now, logs, violations, ports, peers_have_quorum)
+
+
+def _register_moved_registry_passwords(ctx: Context, node: Node) -> Query[None]:
+    """Register the passwords in the file that `private-registry` names, if it is set."""
+    startup = yield ctx.query(Startup).settings.subquery(node)
+    if path := get_value(startup.values, "private-registry"):
+        files = yield ctx.query(PrivateFiles).read.subquery(node, [path])
+        for file in files.values():
+            register_registry_passwords(file)
 
 
 def _query_node_object(ctx: Context, node: Node) -> Query[RegisteredNode | Unknown | None]:

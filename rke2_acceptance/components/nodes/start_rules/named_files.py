@@ -6,6 +6,7 @@ import posixpath
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH, register_registry_passwords
 from rke2_acceptance.components.nodes.private_files import (
     PrivateFile,
     PrivateFiles,
@@ -23,13 +24,12 @@ from rke2_acceptance.components.nodes.setting_values import (
 )
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError, parse_yaml_file
-from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.results import (
     excerpt,
 )
-from rke2_acceptance.queries.secrets import register_secret, without_traceback
+from rke2_acceptance.queries.secrets import without_traceback
 from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.query import Query
 
-REGISTRIES_PATH: Final = f"{RKE2_CONFIG}/registries.yaml"
 _FILE_KEYS: Final = (
     "agent-token-file",
     "cloud-provider-config",
@@ -141,10 +140,9 @@ def _check_document(file: PrivateFile, *, needs_type: bool) -> Iterator[Finding]
 @without_traceback
 def _list_registry_certificates(file: PrivateFile) -> list[str]:
     """Return the files that registries.yaml names, and have its credentials redacted."""
+    register_registry_passwords(file)
     paths: list[str] = []
     for mapping in parse_yaml_file(file).walk():
-        for key in ("password", "auth", "identity_token"):
-            register_secret(mapping.get_text(key))
         paths += map(mapping.get_text, ("ca_file", "cert_file", "key_file"))
     return [keep_if_expected(Form.PATH, path) for path in paths]
 

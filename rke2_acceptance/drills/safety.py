@@ -28,7 +28,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
 
 _STOPS_SERVER_PATTERN = re.compile(
-    r"rke2-killall|\bsystemctl\b[^;&|]*\b(?:stop|restart|kill)\b[^;&|]*\brke2-server\b"
+    r"rke2-killall|\bsystemctl\b(?=[^;&|]*\brke2-server\b)"
+    r"(?:[^;&|]*\b(?:stop|restart|kill)\b|(?=[^;&|]*--now\b)[^;&|]*\b(?:disable|mask)\b)"
+)
+# The word must be a command, or the verb of `systemctl`, and not a part of some other name.
+_REBOOTS_PATTERN = re.compile(
+    r"(?:^|[;&|]|\s-c\s+['\"]?)\s*(?:/[\w/]*/)?(?:systemctl\s+(?:-\S+\s+)*)?"
+    r"(?:reboot|poweroff|halt|shutdown)(?![\w.-])"
 )
 
 
@@ -64,7 +70,7 @@ def require_safe_steps(context: DrillContext, steps: Iterable[Step]) -> None:
     cluster = context.cluster
     # A plan's placeholder stands for a node that is only chosen, and checked, in the real run.
     for step in (step for step in steps if step.node in cluster.nodes):
-        reboots = step.mode is StepMode.DISCONNECTING
+        reboots = step.mode is StepMode.DISCONNECTING or _REBOOTS_PATTERN.search(step.argv)
         is_server = step.node.role is Role.CONTROL_PLANE
         if is_server and (reboots or _STOPS_SERVER_PATTERN.search(step.argv)):
             refuse_if(find_reason_not_to_stop(step.node, cluster))

@@ -42,7 +42,7 @@ class Unit:
 
     @property
     def enabled(self) -> bool:
-        """Return whether the unit starts at boot."""
+        """Return whether the unit is enabled, either permanently or until the next reboot."""
         return self.file_state in {"enabled", "enabled-runtime"}
 
 

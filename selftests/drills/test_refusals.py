@@ -164,7 +164,8 @@ def test_the_holder_of_a_kube_vip_is_stopped_unless_the_suite_logs_in_there(addr
     context = make_live_context(make_cluster(*[SERVER] * 3, settings=KEEPALIVED, parts="kube-vip"))
     context.list_ssh_addresses, context.evaluate = lambda: [address], lambda _check: ()
     drill = ControlPlaneOutage(context)
-    drill.vip = Mock(status=lambda: SimpleNamespace(holders=("n2",)))
+    servers = [SimpleNamespace(node="n2", vip=("the VIP",)), SimpleNamespace(node="n3", vip=())]
+    drill.vip = Mock(status=lambda: SimpleNamespace(holders=("n2",), nodes=servers))
     assert drill.prepare().name == target
 
 

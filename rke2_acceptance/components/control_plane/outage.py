@@ -360,11 +360,16 @@ class ControlPlaneOutage(Drill):
     def _choose_by_vip(self, candidates: Sequence[Node]) -> Node:
         """Prefer the VIP's holder with kube-vip, and any other server with keepalived.
 
-        The holder is never stopped if the suite logs in at the VIP.
+        If the suite logs in at the VIP, only a server that is known not to hold it is stopped.
         """
-        cluster, holders = self.context.cluster, self.vip.status().holders
+        cluster = self.context.cluster
+        status = self.vip.status()
+        holders = status.holders
         if way_in := find_reason_not_to_move_vip(cluster, self.context.list_ssh_addresses()):
-            candidates = [node for node in candidates if node.name not in holders]
+            without_vip = {server.node for server in status.nodes if server.vip == ()}
+            candidates = [
+                node for node in candidates if node.name in without_vip or not node.runs_api_server
+            ]
             refuse_if(None if candidates else way_in)
         wants_holder = cluster.has(Part.KUBE_VIP)
         target = min(candidates, key=lambda node: (node.name in holders) != wants_holder)

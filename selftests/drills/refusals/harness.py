@@ -232,6 +232,9 @@ class Monitor:
     def record(self, _name, _value):
         pass
 
+    def sample_until_gap_ends(self, _allowed_gaps):
+        pass
+
     def stop_and_measure(self):
         return measured(self.samples)
 

@@ -59,10 +59,11 @@ def _load_report_templates():
         environment.get_template(name)
 
 
-def _run_pytest(arguments, environment, cwd, limit):
+def _run_pytest(arguments, environment, cwd, limit, is_command=False):
     """Run pytest in a forked process and return its exit status and output.
 
-    The process is killed after `limit` seconds.
+    The process is killed after `limit` seconds. With `is_command`, the arguments are those of
+    `rke2-acceptance`.
     """
 
     def run():
@@ -73,6 +74,9 @@ def _run_pytest(arguments, environment, cwd, limit):
         os.environ.update(environment)
         os.chdir(cwd)
         sys.path[:0] = filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))
+        if is_command:
+            sys.argv = ["rke2-acceptance", *arguments]
+            return import_module("rke2_acceptance.cli").main()
         sys.argv = ["pytest", *arguments]
         return pytest.main(arguments)
 

@@ -16,6 +16,7 @@ from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.installation import (
     COMMAND_NAME,
 )
+from rke2_acceptance.inventory.secret_files import check_secret_file_option
 from rke2_acceptance.inventory.text import quote_argument, suggest_names
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS, add_prefixes
 
@@ -60,10 +61,9 @@ def main(arguments: list[str]) -> int:
         raise UsageError(f"expected `verify` and at most one file: {COMMAND_NAME} {_USAGE}")
     for file in files:
         _require_readable(file)
+    for mistake in check_secret_file_option("--token-file", options):
+        raise UsageError(mistake)
     token_files = list_option_values(options, "--token-file")
-    if not all(os.path.exists(os.path.expanduser(path)) for path in token_files):  # noqa: PTH110, PTH111
-        # The value is not shown or logged, because it may be the token itself.
-        raise UsageError("--token-file names no file. It takes a path, and not the token itself.")
     names = [option.partition("=")[0] for option in options if option.startswith("-")]
     has_cluster = os.environ.get("RKE2_INVENTORY") or not set(names).isdisjoint(_CLUSTER_OPTIONS)
     if has_cluster or not files:

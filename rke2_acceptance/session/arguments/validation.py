@@ -11,8 +11,10 @@ import pytest
 
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.run_kinds import list_selected_kinds, list_shared_options
+from rke2_acceptance.inventory.secret_files import SECRET_FILE_OPTIONS, check_secret_file_option
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.arguments.options import OPTIONS, add_prefixes
 from rke2_acceptance.session.arguments.parsing import (
     format_option_name,
     normalize_name_options,
@@ -52,6 +54,7 @@ def require_valid_options(config: pytest.Config) -> None:
         _check_options_consistent,
         _check_ssh_options,
         _check_sudo_options,
+        _check_secret_files,
         _check_options_complete,
     ):
         for mistake in check(config):
@@ -123,6 +126,17 @@ def _check_sudo_options(config: pytest.Config) -> Iterator[str]:
         yield "--scheduled cannot ask for a password: use --sudo-password-file=FILE"
     if option.sudo_password_hosts and not (option.ask_sudo_password or option.sudo_password_file):
         yield "--sudo-password-hosts needs --ask-sudo-password or --sudo-password-file=FILE"
+
+
+def _check_secret_files(config: pytest.Config) -> Iterator[str]:
+    """Yield a message for each option that may have a secret in place of the path of its file."""
+    is_read = not (config.option.plan or invocation.is_listing_only(config))
+    for name in SECRET_FILE_OPTIONS:
+        # If a custom check has claimed the short name, the suite's own option has no value.
+        if value := config.getoption(name if name in OPTIONS else add_prefixes([name])[0]):
+            # The value may also come from $PYTEST_ADDOPTS.
+            arguments = [*config.invocation_params.args, f"{name}={value}"]
+            yield from check_secret_file_option(name, arguments, is_read=is_read)
 
 
 def _check_ssh_options(config: pytest.Config) -> Iterator[str]:

@@ -38,6 +38,6 @@
 
 '  key: keys/id':
   - by: "  key: |\n    -----BEGIN OPENSSH PRIVATE KEY-----\n    c2VjcmV0"
-    says: "12: bastion.key: found '-----BEGIN OPENSSH PRIVATE KEY-----…', expected a path"
+    says: "12: bastion.key: found what looks like a secret, expected a path; save a secret in a private file, or start a path with `./` or `~/`"
   - by: "  key: keys/id\n  password: hunter2"
     says: '13: bastion.password: unknown key; the closest known key is `port`'

@@ -150,6 +150,7 @@ class HealthContext(Context):
         skipped: The nodes that the open roll skips, whose findings are excused.
         changed: The nodes that the calling roll has changed, which get no time to join or leave.
         reboots: When each node passed the gates of the rolls that have rebooted it.
+        is_speculative: Whether this run only collects the check's queries for a prefetch.
     """
 
     previous_facts: Mapping[str, Any]
@@ -161,6 +162,7 @@ class HealthContext(Context):
     skipped: Collection[str] = ()
     changed: Collection[str] = ()
     reboots: Mapping[str, Sequence[datetime]] = field(default_factory=dict)
+    is_speculative: bool = False
     _removals: list[Finding] = field(default_factory=list)
 
     @classmethod

@@ -172,7 +172,7 @@ def list_speculative_checks(
 
     def run(check_id: str, part: Check, client: Client) -> None:
         ctx = with_path_lookups(HealthContext.without_history(cluster, client, check_id))
-        replace(ctx, hosts=hosts).evaluate(part)
+        replace(ctx, hosts=hosts, is_speculative=True).evaluate(part)
 
     return [
         partial(run, check_id, part)

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
-from rke2_acceptance.queries.kube.pod_model import PodObject
-from rke2_acceptance.queries.kube.pods import summarize_pod
+from rke2_acceptance.queries.kube.pod_model import AntiAffinity, PodObject
+from rke2_acceptance.queries.kube.pods import summarize_pods
 from rke2_acceptance.queries.kube.scheduling import Obstacle, Scheduler
 from rke2_acceptance.queries.kube.storage import PersistentVolume
 
@@ -43,7 +43,7 @@ def pods_on(nodes, app="web", owner="ReplicaSet", namespace="shop", **spec):
         "ownerReferences": [{"kind": owner, "name": app}],
     }
     documents = [{"metadata": metadata, "spec": {"nodeName": node, **spec}} for node in nodes]
-    return [summarize_pod(msgspec.convert(document, PodObject)) for document in documents]
+    return summarize_pods(msgspec.convert(documents, list[PodObject]))
 
 
 def avoid(app, key="host", **fields):
@@ -54,6 +54,7 @@ def avoid(app, key="host", **fields):
 FITTING = {
     "a spare node": pods_on("ab", affinity=avoid("web")),
     "a spare node in its own zone": pods_on("ac", affinity=avoid("web", "zone")),
+    "nodes without the topology label": pods_on("abc", affinity=avoid("web", "rack")),
     "another namespace": pods_on("a", affinity=avoid("db")) + pods_on("bc", "db", namespace="x"),
     "static pods stay": pods_on("abc", owner="Node", containers=cpu("1500m")),
     "DaemonSets stay": pods_on("abc", owner="DaemonSet", containers=cpu("1500m")),
@@ -69,6 +70,9 @@ REPELLED = {
     + pods_on("bc", "db", namespace="x"),
     "a pod that was just placed": pods_on("aab", affinity=avoid("web")),
     "a host port": pods_on("abc", containers=PORT),
+    "a selector of all pods": pods_on("a", affinity=avoid("", labelSelector={}))
+    + pods_on("bc", "db"),
+    "another pod stays in its zone": pods_on("abc", affinity=avoid("web", "zone")),
 }
 TOO_LARGE = {
     "scattered room": pods_on("a", containers=cpu(2)) + pods_on("bc", containers=cpu(1)),
@@ -112,6 +116,52 @@ def test_a_local_volume_ties_its_pod_to_the_node(mounts, key, phase, obstacles):
     pods = pods_on("a", volumes=mounts)
     assert list_obstacles(pods, volumes) == obstacles
     assert build_scheduler(pods, volumes).is_tied_to_node(pods[0]) == bool(obstacles)
+
+
+def test_a_pod_that_the_cluster_no_longer_has_keeps_its_anti_affinity():
+    scheduler = build_scheduler(pods_on("bc", "db"))
+    evicted = pods_on("a", affinity=avoid("db"))
+    assert [item.obstacle for item in scheduler.place(evicted, {"a"})] == [Obstacle.OTHER_PODS]
+    assert build_scheduler(pods_on("bc", "db")).is_tied_to_node(evicted[0])
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [
+        {"containers": cpu(1)},
+        {"initContainers": cpu(1)},
+        {"nodeSelector": {"zone": "east"}},
+        {"tolerations": [{"operator": "Exists"}]},
+        {"affinity": avoid("db")},
+        {"namespace": "other"},
+    ],
+    ids=lambda difference: next(iter(difference)),
+)
+def test_a_pod_does_not_get_the_template_of_a_different_pod_before_it(difference):
+    def build_pod(namespace="shop", **spec):
+        spec = {"affinity": avoid("web"), **spec}
+        return msgspec.convert({"metadata": {"namespace": namespace}, "spec": spec}, PodObject)
+
+    second = build_pod(**difference)
+    assert summarize_pods([build_pod(), second])[1:] == summarize_pods([second])
+
+
+def test_pods_are_not_compared_with_each_other(monkeypatch):
+    pods = []
+    for number in range(100):
+        app = f"app-{number}"
+        pods += pods_on(["a", "c", ""], app, affinity=avoid(app, "zone"))
+    comparisons = []
+    selects = AntiAffinity.selects
+
+    def count_comparison(term, namespace, labels):
+        comparisons.append(term)
+        return selects(term, namespace, labels)
+
+    monkeypatch.setattr(AntiAffinity, "selects", count_comparison)
+    scheduler = build_scheduler(pods)
+    assert len(scheduler.place(scheduler.list_movable_pods(""), {""})) == 100
+    assert 0 < len(comparisons) <= len(pods)
 
 
 def test_one_outage_does_not_use_up_the_room_for_the_next():

@@ -70,7 +70,12 @@ def _check_room_for_losing_a_node(ctx: HealthContext) -> Iterator[Finding]:
     A pod that is tied to its node is no matter of capacity, so it does not count.
     """
     nodes = get_nodes(ctx)
-    scheduler = Scheduler(nodes, get_pods(ctx), get_objects(ctx, PersistentVolume))
+    pods = get_pods(ctx)
+    volumes = get_objects(ctx, PersistentVolume)
+    if ctx.is_speculative:
+        # The rest sends no query, and is too expensive to run twice.
+        return
+    scheduler = Scheduler(nodes, pods, volumes)
     shortages: dict[str, dict[str, list[UnplacedPod]]] = {"cpu": {}, "memory": {}}
     # The empty name stands for the pods that are already waiting for a node.
     for name in ("", *nodes):
@@ -90,7 +95,7 @@ def _check_room_for_losing_a_node(ctx: HealthContext) -> Iterator[Finding]:
             message = f"the other nodes have too little {resource} for the pods of {names}"
         expected = "expected room for all pods when one node fails"
         finding = _warn_cluster("H33.overcommit", resource, message, expected, "describe nodes")
-        examples = [str(pods[0]) for pods in by_node.values()][:_MAX_LISTED]
+        examples = [str(unplaced_pods[0]) for unplaced_pods in by_node.values()][:_MAX_LISTED]
         yield Finding(finding, details=examples, symptom_of=map(node_cause, unavailable))
 
 

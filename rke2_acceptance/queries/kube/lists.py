@@ -14,7 +14,7 @@ from rke2_acceptance.queries.kube.events import Event
 from rke2_acceptance.queries.kube.model import ObjectT, decode_page
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import PodObject
-from rke2_acceptance.queries.kube.pods import PodSummary, summarize_pod
+from rke2_acceptance.queries.kube.pods import PodSummary, summarize_pods
 from rke2_acceptance.queries.kube.services import Endpoint, EndpointSlice
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ParseError
@@ -171,7 +171,7 @@ def _summarize_once(
 
 def _summarize_pods(items: Iterator[PodObject]) -> list[PodSummary]:
     """Return the summary of each pod but the network test's, and raise ParseError for none."""
-    pods = [summarize_pod(pod) for pod in items if not is_network_test_namespace(pod.namespace)]
+    pods = summarize_pods(pod for pod in items if not is_network_test_namespace(pod.namespace))
     if not pods:
         raise ParseError("the list has no pod, although kube-system always has some")
     return pods

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from msgspec import field
@@ -99,8 +98,7 @@ class _Affinity(Struct, frozen=True):
     pod_anti_affinity: _PodAntiAffinity = _PodAntiAffinity()
 
 
-@dataclass(frozen=True, slots=True)
-class AntiAffinity:
+class AntiAffinity(Struct, frozen=True, cache_hash=True):
     """The pods with which a pod must not share a topology domain, such as a node or a zone.
 
     Attributes:
@@ -118,8 +116,7 @@ class AntiAffinity:
         return all(expression.matches(labels) for expression in self.expressions)
 
 
-@dataclass(frozen=True, slots=True)
-class SchedulingRules:
+class SchedulingRules(Struct, frozen=True, cache_hash=True):
     """What a pod requires of a node's labels and taints."""
 
     node_selector: frozenset[tuple[str, str]]

@@ -7,8 +7,10 @@ import re
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import lru_cache
+from itertools import groupby
+from operator import attrgetter
 from sys import intern
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.queries import json_models
@@ -28,7 +30,7 @@ from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.kube.model import Condition
@@ -320,8 +322,61 @@ def _find_last_change_time(pod: PodObject) -> datetime | None:
     return since.get("Ready") or since.get("PodScheduled") or pod.metadata.created
 
 
-def summarize_pod(pod: PodObject) -> PodSummary:
-    """Return the view of a pod that health keeps in memory."""
+class _Template(NamedTuple):
+    """The fields of a `PodSummary` that are the same for all replicas of a workload."""
+
+    programs: frozenset[str]
+    requests: Mapping[str, float]
+    rules: SchedulingRules
+    anti_affinity: tuple[AntiAffinity, ...]
+    host_ports: frozenset[str]
+
+
+# This must name everything that `_summarize_template` reads.
+_get_template_sources = attrgetter(
+    "metadata.namespace",
+    "spec.containers",
+    "spec.init_containers",
+    "spec.node_selector",
+    "spec.affinity",
+    "spec.tolerations",
+)
+
+
+def summarize_pods(pods: Iterable[PodObject]) -> list[PodSummary]:
+    """Return the views of pods that health keeps in memory, in the same order.
+
+    The API lists pods by name, so replicas follow each other, and their template is read once.
+    """
+    summaries = []
+    for _, replicas in groupby(pods, _get_template_sources):
+        template = None
+        for pod in replicas:
+            template = template or _summarize_template(pod)
+            summaries.append(_summarize_pod(pod, template))
+    return summaries
+
+
+def _summarize_template(pod: PodObject) -> _Template:
+    """Return what the pod has in common with its replicas."""
+    containers = pod.spec.containers
+    host_ports = (
+        f"{port.host_ip}:{port.host_port}/{port.protocol}"
+        for container in containers
+        for port in container.ports
+        if port.host_port
+    )
+    return _Template(
+        programs=_share_names(*(container.program for container in containers)),
+        requests=_share_mapping(*pod.requests.items()),
+        rules=_share_rules(pod.scheduling_rules),
+        anti_affinity=pod.anti_affinity,
+        host_ports=_share_names(*host_ports),
+    )
+
+
+def _summarize_pod(pod: PodObject, template: _Template) -> PodSummary:
+    """Return the view of a pod that has this template."""
     metadata = pod.metadata
     spec = pod.spec
     status = pod.status
@@ -339,12 +394,6 @@ def summarize_pod(pod: PodObject) -> PodSummary:
     claims = tuple(volume.claim.claim_name for volume in spec.volumes if volume.claim)
     ephemeral_claims = tuple(
         f"{metadata.name}-{volume.name}" for volume in spec.volumes if volume.ephemeral is not None
-    )
-    host_ports = (
-        f"{port.host_ip}:{port.host_port}/{port.protocol}"
-        for container in spec.containers
-        for port in container.ports
-        if port.host_port
     )
     return PodSummary(
         name=metadata.name,
@@ -372,13 +421,13 @@ def summarize_pod(pod: PodObject) -> PodSummary:
             or (container.state.terminated and container.state.terminated.reason != "Completed")
         ),
         claims=claims + ephemeral_claims,
-        programs=_share_names(*(container.program for container in spec.containers)),
+        programs=template.programs,
         ephemeral_claims=ephemeral_claims,
         labels=_share_mapping(*metadata.labels.items()),
-        requests=_share_mapping(*pod.requests.items()),
-        rules=_share_rules(pod.scheduling_rules),
-        anti_affinity=pod.anti_affinity,
-        host_ports=_share_names(*host_ports),
+        requests=template.requests,
+        rules=template.rules,
+        anti_affinity=template.anti_affinity,
+        host_ports=template.host_ports,
     )
 
 

@@ -16,7 +16,7 @@ from rke2_acceptance.inventory.text import format_count, format_first_names, san
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
-from rke2_acceptance.queries.kube.pods import summarize_pod
+from rke2_acceptance.queries.kube.pods import summarize_pods
 from rke2_acceptance.queries.kube.scheduling import Scheduler
 from rke2_acceptance.queries.kube.storage import LonghornReplica, PersistentVolume
 from rke2_acceptance.queries.kube.workloads import Budgets
@@ -119,7 +119,7 @@ def build_placement(
         ]
         for budget in budgets
     }
-    scheduler = Scheduler(nodes, map(summarize_pod, pods), persistent_volumes)
+    scheduler = Scheduler(nodes, summarize_pods(pods), persistent_volumes)
     return Placement(nodes, pods, _group_pods(pods, workloads), covered, volumes, scheduler)
 
 
@@ -422,12 +422,12 @@ class _Batch:
             for pod in group.pods
             if not pod.spec.node_name
         }
-        leaving = [
-            summarize_pod(pod)
+        leaving = summarize_pods(
+            pod
             for pod in (*self._list_inside(self._placement.pods), *evicted)
             if pod.is_evicted_by_drain and pod.metadata.owner_references
             if not self._is_accepted("room", pod.spec.node_name)
-        ]
+        )
         # A pod that is tied to its node is down with it, whether that goes alone or not.
         moving = [pod for pod in leaving if not scheduler.is_tied_to_node(pod)]
         if problems := [str(pod) for pod in scheduler.place(moving, without=self._names)]:

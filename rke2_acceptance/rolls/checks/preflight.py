@@ -12,7 +12,7 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, combine_fin
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.host.machine import MachineIdentity, Machines
 from rke2_acceptance.queries.kube.lists import read_pages, request_list
-from rke2_acceptance.queries.kube.pods import summarize_pod
+from rke2_acceptance.queries.kube.pods import summarize_pods
 from rke2_acceptance.queries.kube.scheduling import Obstacle, Scheduler, UnplacedPod
 from rke2_acceptance.queries.kube.storage import PersistentVolume
 from rke2_acceptance.queries.kube.workloads import Budgets
@@ -251,7 +251,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
         read_persistent_volumes(roll),
         find_drained_nodes(roll),
     )
-    pods = [summarize_pod(pod) for pod in pod_objects]
+    pods = summarize_pods(pod_objects)
     scheduler = Scheduler(nodes, pods, volumes)
     ready_on: dict[str, set[str]] = {}
     for pod in pods:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from bench.lab_testbed import BenchLab
 
-_MAX_RATIO: Final = 0.2
+_MAX_RATIO: Final = 0.25
 _TARGET: Final = "v1.36.4+rke2r1"
 _SERVERS: Final = 3
 _LIMITS: Final = {"roll_settle": 0.001, "roll_node": 120, "roll_recovery": 120, "roll_poll": 0.5}

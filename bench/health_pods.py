@@ -1,6 +1,7 @@
 """Peak memory and CPU time of a health run on many pods: `python -m bench.health_pods`.
 
-Give the path of another checkout to measure that one, against this checkout's lab.
+This checkout and release 0.3.0 take turns on the same lab. Give the path of another checkout to
+measure that one instead of this one.
 """
 
 from __future__ import annotations
@@ -12,11 +13,13 @@ import os
 import subprocess
 import sys
 from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+from statistics import median
+from tempfile import TemporaryDirectory, mkdtemp
+from typing import TYPE_CHECKING, NamedTuple
 
 import yaml
 
+from bench.baseline import prepare_baseline
 from bench.figures import format_markdown_table, report_goals
 from rke2_acceptance.lab.api.objects import copy_json
 from rke2_acceptance.lab.model.phase import Phase
@@ -24,43 +27,90 @@ from rke2_acceptance.lab.scenario import Scenario
 from rke2_acceptance.lab.server import Lab, LabSettings
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from multiprocessing.connection import Connection
 
     from rke2_acceptance.lab.model.world import World
 
 _MAX_MEGABYTES = 250
+_MAX_CPU_RATIO = 1.2
 # The lab takes seconds to list so many pods, which must not end the run early.
 _TIMEOUTS = dict.fromkeys(("connect", "command", "etcd", "kubectl", "api_request"), 120.0)
 
 
+class Usage(NamedTuple):
+    """The peak memory and the CPU time of a health run."""
+
+    megabytes: float
+    cpu_seconds: float
+
+
 def main() -> int:
-    """Run all health checks once, print what they used, and return 1 if it is too much."""
+    """Print what the health runs of both versions used, and return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("checkout", nargs="?", type=Path, default=Path(__file__).parents[1])
     parser.add_argument("--pods", type=int, default=50_000)
+    parser.add_argument("--rounds", type=int, default=3, help="runs of each version")
     options = parser.parse_args()
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    with TemporaryDirectory(prefix="rke2-bench-") as name:
+        directory = Path(name)
+        sources = [prepare_baseline(directory), options.checkout] * options.rounds
+        runs = _measure_in_turns(sources, options.pods, directory)
+    baseline = _compute_medians(runs[0::2])
+    current = _compute_medians(runs[1::2])
+    rows = [
+        (version, f"{usage.megabytes:.0f} MB", f"{usage.cpu_seconds:.1f} s")
+        for version, usage in (("0.3.0", baseline), ("This checkout", current))
+    ]
+    heading = [f"Health run on {options.pods:,} pods", "Peak memory", "CPU time"]
+    print(format_markdown_table(heading, rows))
+    print(f"The ratio of the CPU times is {current.cpu_seconds / baseline.cpu_seconds:.2f}.")
+    return report_goals(check_usage_goals(baseline, current))
+
+
+def check_usage_goals(baseline: Usage, current: Usage) -> list[str]:
+    """Return the goals that the current version misses."""
+    missed_goals = []
+    if current.megabytes > _MAX_MEGABYTES:
+        missed_goals.append(f"a health run needs at most {_MAX_MEGABYTES} MB")
+    if current.cpu_seconds > _MAX_CPU_RATIO * baseline.cpu_seconds:
+        missed_goals.append(f"a health run needs at most {_MAX_CPU_RATIO:g} times the CPU of 0.3.0")
+    return missed_goals
+
+
+def _compute_medians(runs: Sequence[Usage]) -> Usage:
+    """Return the median of each figure."""
+    return Usage(median(run.megabytes for run in runs), median(run.cpu_seconds for run in runs))
+
+
+def _measure_in_turns(sources: Sequence[Path], pods: int, directory: Path) -> list[Usage]:
+    """Start one lab, and measure a health run of each checkout on it."""
     receiver, sender = multiprocessing.Pipe(duplex=False)
-    with TemporaryDirectory(prefix="rke2-bench-") as reports:
-        lab = multiprocessing.Process(target=_serve, args=(Path(reports), options.pods, sender))
-        lab.start()
-        sender.close()
-        try:
-            target = [f"--inventory={receiver.recv()}", f"--reports={reports}"]
-            command = [sys.executable, "-m", "pytest", "-m", "health", *target]
-            runner = subprocess.Popen(command, cwd=options.checkout, stdout=sys.stderr)
-            _, status, usage = os.wait4(runner.pid, 0)
-            runner.returncode = os.waitstatus_to_exitcode(status)
-        finally:
-            lab.terminate()
-            lab.join()
+    lab = multiprocessing.Process(target=_serve, args=(directory, pods, sender))
+    lab.start()
+    sender.close()
+    try:
+        inventory = receiver.recv()
+        # Each run has its own reports directory, so that none reads the history of another.
+        return [_measure(source, inventory, mkdtemp(dir=directory)) for source in sources]
+    finally:
+        lab.terminate()
+        lab.join()
+
+
+def _measure(source: Path, inventory: Path, reports: str) -> Usage:
+    """Run all health checks of a checkout and return what they used, or exit if they fail."""
+    target = [f"--inventory={inventory}", f"--reports={reports}"]
+    command = [sys.executable, "-m", "pytest", "-m", "health", *target]
+    runner = subprocess.Popen(command, cwd=source, stdout=sys.stderr)
+    _, status, usage = os.wait4(runner.pid, 0)
+    runner.returncode = os.waitstatus_to_exitcode(status)
     if runner.returncode:
-        sys.exit(f"the health run exited {runner.returncode}, so its figures do not count")
+        sys.exit(f"the health run of {source} exited {runner.returncode}, so no figure counts")
     megabytes = usage.ru_maxrss / (1024**2 if sys.platform == "darwin" else 1024)
-    seconds = usage.ru_utime + usage.ru_stime
-    row = (f"{options.pods:,} pods", f"{megabytes:.0f} MB", f"{seconds:.1f} s")
-    print(format_markdown_table(["Health run on", "Peak memory", "CPU time"], [row]))
-    goal = f"a health run needs at most {_MAX_MEGABYTES} MB"
-    return report_goals([goal] if megabytes > _MAX_MEGABYTES else [])
+    return Usage(megabytes, usage.ru_utime + usage.ru_stime)
 
 
 def _serve(reports: Path, pods: int, sender: Connection) -> None:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import shutil
-import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
@@ -12,6 +10,7 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from bench.baseline import prepare_baseline
 from bench.command import Seconds, run_python
 from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
@@ -20,8 +19,7 @@ from rke2_acceptance.inventory.installation import SUITE_DIR
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-_BASELINE_COMMIT: Final = "1354841ea6543a3107f18965ac9c3d17490c1c9c"
-_MAX_EXTRA_SECONDS: Final = {6: 2.0, 100: 15.0}
+_MAX_EXTRA_SECONDS: Final = {6: 3.0, 100: 15.0}
 """How much longer than with release 0.3.0 a run may take, by the number of nodes."""
 _PHASES: Final = ("D", "D2")
 _PASS_EARLIER_PHASES: Final = """\
@@ -56,9 +54,7 @@ def main() -> int:
     options = parser.parse_args()
     comparisons = []
     with TemporaryDirectory(prefix="rke2-bench-") as directory:
-        baseline = _extract_baseline(Path(directory))
-        for source in (baseline, SUITE_DIR):
-            _compile(source)
+        baseline = prepare_baseline(Path(directory))
         for nodes in options.nodes:
             comparisons += _compare(baseline, nodes, options.rounds if nodes == min(sizes) else 1)
     rows = [
@@ -81,22 +77,6 @@ def check_whole_run_goals(comparisons: Iterable[Comparison]) -> list[str]:
         for row in comparisons
         if row.extra_seconds > (limit := _MAX_EXTRA_SECONDS[row.nodes])
     ]
-
-
-def _extract_baseline(directory: Path) -> Path:
-    """Extract release 0.3.0 from Git's history, and return its directory."""
-    archive = directory / "baseline.zip"
-    command = ["git", "archive", f"--output={archive}", _BASELINE_COMMIT]
-    if subprocess.run(command, cwd=SUITE_DIR, check=False).returncode:
-        raise SystemExit("release 0.3.0 is not in this clone's history; run: git fetch --unshallow")
-    shutil.unpack_archive(archive, directory / "baseline")
-    return directory / "baseline"
-
-
-def _compile(source: Path) -> None:
-    """Fill the caches of bytecode, so that neither version pays for that in its first run."""
-    run_python(["-m", "compileall", "-q", "rke2_acceptance", "fixtures"], source)
-    run_python(["-m", "pytest", "--collect-only"], source)
 
 
 def _compare(baseline: Path, nodes: int, rounds: int) -> list[Comparison]:

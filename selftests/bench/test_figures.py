@@ -1,5 +1,8 @@
 """The benchmark reports medians, ratios, round trips and missed goals."""
 
+import pytest
+
+from bench import baseline
 from bench.cold_start import RIVAL_NAME, check_cold_start_goals, format_cold_starts
 from bench.command import Seconds
 from bench.contestants import SUITE_NAME
@@ -11,6 +14,7 @@ from bench.figures import (
     format_comparison,
     format_markdown_table,
 )
+from bench.health_pods import Usage, check_usage_goals
 from bench.whole_runs import Comparison, check_whole_run_goals
 
 
@@ -72,12 +76,27 @@ def test_phase_c_must_be_twice_as_fast_as_the_fastest_testinfra_backend():
 def test_a_whole_run_may_take_only_a_little_longer_than_with_the_baseline():
     comparisons = [
         Comparison("D", nodes, Seconds(10.0, 1.0), Seconds(seconds, 1.0))
-        for nodes, seconds in ((6, 12.0), (6, 12.1), (100, 25.0), (100, 25.1))
+        for nodes, seconds in ((6, 13.0), (6, 13.1), (100, 25.0), (100, 25.1))
     ]
     assert check_whole_run_goals(comparisons) == [
-        "D on 6 nodes: at most 2 s longer than with 0.3.0",
+        "D on 6 nodes: at most 3 s longer than with 0.3.0",
         "D on 100 nodes: at most 15 s longer than with 0.3.0",
     ]
+
+
+def test_health_on_many_pods_has_goals_for_memory_and_cpu_time():
+    earlier = Usage(megabytes=100, cpu_seconds=5.0)
+    assert check_usage_goals(earlier, Usage(megabytes=250, cpu_seconds=6.0)) == []
+    assert check_usage_goals(earlier, Usage(megabytes=251, cpu_seconds=6.1)) == [
+        "a health run needs at most 250 MB",
+        "a health run needs at most 1.2 times the CPU of 0.3.0",
+    ]
+
+
+def test_a_comparison_is_refused_if_git_lacks_the_baseline(monkeypatch, tmp_path):
+    monkeypatch.setattr(baseline, "_BASELINE_COMMIT", "1" * 40)
+    with pytest.raises(SystemExit, match="is not in this clone's history"):
+        baseline.prepare_baseline(tmp_path)
 
 
 def test_a_count_that_load_has_raised_is_not_a_miss():

@@ -6,6 +6,7 @@ any setting that the unit file or a drop-in adds.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -82,6 +83,7 @@ _FORBIDDEN_VARIABLE_PREFIXES = (
     "AWS_",
 )
 _UNIT: Final = "rke2-server.service"
+_PLAIN_PATH: Final = re.compile(r"[\w@%+=:,./-]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,14 +329,17 @@ def _check_node_can_be_sealed(context: DrillContext, node: Node) -> Findings:
 def check_restore_path(path: str) -> Findings:
     """Return a finding unless the path is a normalized, non-zip path in RKE2's data directory.
 
-    With an empty path the reset would report success and restore nothing.
+    With an empty path the reset would report success and restore nothing. The path comes from the
+    server's listing, and both systemd and a root shell read it, so it must be one plain word.
     """
-    if is_normalized_subpath(path, RKE2_DATA_DIR) and not path.endswith(".zip"):
+    if not is_normalized_subpath(path, RKE2_DATA_DIR) or path.endswith(".zip"):
+        expected = f"expected a normalized path under {RKE2_DATA_DIR}"
+    elif not _PLAIN_PATH.fullmatch(path):
+        expected = "expected a path without spaces or characters that a shell interprets"
+    else:
         return ()
     observed = f"the restore path is {excerpt(path)}"
-    return _build_review_findings(
-        "", [Finding(observed, expected=f"expected a normalized path under {RKE2_DATA_DIR}")]
-    )
+    return _build_review_findings("", [Finding(observed, expected=expected)])
 
 
 def check_database_movable(

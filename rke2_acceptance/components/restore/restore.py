@@ -250,6 +250,7 @@ class RestoreDrill:
             for view in membership.views
             for member in getattr(view.member_list, "members", ())
         )
+        self.context.require(self._check_member_names_known)
         clocks = {node.name: self._read_clock(node) for node in self.cluster.control_planes}
         self.context.log(
             BEGIN_RESTORE_STEP,
@@ -264,6 +265,13 @@ class RestoreDrill:
                 f"{len(clocks)} control planes healthy, both copies of the snapshot intact"
             ),
         )
+
+    def _check_member_names_known(self) -> Findings:
+        """Raise without the members' old names, because new names are the proof of a reset."""
+        if self.old_member_names:
+            return ()
+        observed = "no server listed etcd's members, so the restore was not started"
+        raise InconclusiveError(Finding(observed, hint="check etcd's status (F6-1)"))
 
     def _describe_expected_impact(self) -> list[str]:
         """Return the lines that tell the operator what the etcd restore will disrupt."""

@@ -1,0 +1,430 @@
+"""The conditions under which the cluster can spare a node, each tested without a lab.
+
+A check is a generator, so a test sends it the results of its queries directly.
+"""
+
+import platform
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.components.etcd.status import MemberState
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.queries.host.units import Unit
+from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.rolls.checks import etcd, next_node, outage, pacing, skips, waiting
+from rke2_acceptance.rolls.checks.context import RollContext
+from selftests.rolls.test_rule_refusals import (
+    A1,
+    A2,
+    OLD,
+    S1,
+    S2,
+    S3,
+    TARGET,
+    allow_batches,
+    build_roll,
+    failed,
+    passed,
+    reserved,
+)
+from selftests.rolls.test_skips import CLUSTER, SERVERS, skip
+
+NO_ANSWER = Unknown("no answer")
+PROBLEM = (Finding("something is wrong"),)
+DOWN = {"responds": False}
+
+
+def build_cluster(*names):
+    return replace(CLUSTER, nodes=tuple(map(CLUSTER.node, names)))
+
+
+def build_context(name=S1, events=(), *, cluster=CLUSTER, resume=False, **opening):
+    return RollContext(
+        cluster,
+        None,
+        "next.test",
+        state=build_roll(events, **opening),
+        current_node=name and cluster.node(name),
+        options={"resume": resume},
+    )
+
+
+def decide(check, *answers):
+    """Return the text of a check's findings, after sending it as many answers as it asks for."""
+    for answer in (None, *answers):
+        try:
+            check.send(answer)
+        except StopIteration as stop:
+            return "\n".join(stop.value)
+    raise AssertionError("the check needs another answer")
+
+
+def assert_refusal(refusal, expected):
+    assert expected in refusal
+    assert bool(refusal) == bool(expected)
+
+
+def build_members(changes=(), names=SERVERS):
+    """Return healthy members that follow the first one, with these changes by node."""
+    members = (
+        MemberState(node=name, is_leader=name == names[0], has_leader=True) for name in names
+    )
+    return [replace(member, **dict(changes).get(member.node, {})) for member in members]
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, ""),
+        ({S2: DOWN}, "would lose quorum"),
+        ({S2: {"lag": 10**6}}, "would lose quorum"),
+        ({S2: DOWN, S3: DOWN}, "no etcd member responds"),
+        ({S2: {"is_learner": True}}, "is a learner"),
+        ({S1: {"is_learner": True}}, "is a learner"),
+        ({S2: {"errors": ("NOSPACE",)}}, "NOSPACE"),
+        ({S1: {"errors": ("CORRUPT",)}}, "CORRUPT"),
+        ({S1: {"cluster_id": 7}}, "2 separate etcd clusters"),
+        ({S2: {"term": 7}}, "do not agree on a leader"),
+    ],
+)
+def test_a_server_goes_only_if_etcd_keeps_its_quorum(changes, expected):
+    check = next_node.check_quorum_without_node(build_context())
+    assert_refusal(decide(check, build_members(changes)), expected)
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [({S1: {"errors": ("CORRUPT",)}}, ""), ({S2: {"term": 7}}, "do not agree on a leader")],
+)
+def test_a_repair_excuses_only_the_server_s_own_member(changes, expected):
+    check = next_node.check_quorum_without_node(build_context(S1, failed(S1), resume=True))
+    assert_refusal(decide(check, build_members(changes)), expected)
+
+
+def test_the_member_of_a_skipped_server_does_not_count_towards_the_quorum():
+    check = next_node.check_quorum_without_node(build_context(S1, [skip(S3)]))
+    assert "would lose quorum" in decide(check, build_members())
+
+
+@pytest.mark.parametrize(
+    ("name", "changes", "expected"),
+    [(S1, {}, ""), (S1, {S2: {"lag": 10**6}}, "would lose quorum"), (A1, {}, "")],
+)
+def test_the_other_of_two_members_must_be_healthy(name, changes, expected):
+    context = build_context(name, cluster=build_cluster(S1, S2, A1))
+    members = build_members(changes, [S1, S2])
+    assert_refusal(decide(next_node.check_quorum_without_node(context), members), expected)
+
+
+@pytest.mark.parametrize(
+    ("name", "servers", "expected"),
+    [
+        (S1, [S1], "the only etcd member"),
+        (S1, [S1, S2], "needs both"),
+        (S1, SERVERS, ""),
+        (A1, [S1], ""),
+        (A1, [S1, S2], ""),
+    ],
+)
+def test_an_outage_of_the_api_must_be_accepted(name, servers, expected):
+    context = build_context(name, cluster=build_cluster(*servers, A1))
+    assert_refusal(decide(next_node.check_no_outage(context), None), expected)
+
+
+def test_the_only_api_server_causes_an_outage_even_without_etcd():
+    node = SimpleNamespace(runs_etcd=False)
+    cluster = SimpleNamespace(etcd_nodes=SERVERS, api_servers=(node,))
+    assert next_node.explain_outage(cluster, node) == "it has the only API server"
+
+
+def test_another_api_server_must_be_known_to_be_ready():
+    def check():
+        return next_node.check_other_api_server(build_context())
+
+    assert len(next(check())) == len(SERVERS) - 1
+    assert decide(check(), [PROBLEM, ()]) == ""
+    assert "something is wrong" in decide(check(), [PROBLEM, PROBLEM])
+    with pytest.raises(InconclusiveError):
+        decide(check(), [NO_ANSWER, NO_ANSWER])
+
+
+def test_another_server_must_be_known_to_run_keepalived():
+    def check():
+        return next_node.check_other_vip_holder(build_context())
+
+    running = Unit("keepalived.service", "loaded", "active", "running", "enabled")
+    stopped = replace(running, active="inactive", sub="dead")
+    assert decide(check(), [stopped, running]) == ""
+    assert "no other server can take over" in decide(check(), [stopped, stopped])
+    with pytest.raises(InconclusiveError):
+        decide(check(), [stopped, NO_ANSWER])
+
+
+@pytest.mark.parametrize(
+    ("context", "expected"),
+    [
+        (build_context(S1, resume=True), []),
+        (build_context(S1, reserved(S1)), []),
+        (build_context(S1, reserved(S1), resume=True), [S1]),
+        (build_context(S1, kind="replace"), [S1]),
+        (build_context(None, failed(S2), kind="replace"), [S2]),
+    ],
+)
+def test_the_step_s_node_may_be_down_only_if_it_is_resumed_or_replaced(context, expected):
+    assert next_node.list_nodes_that_may_be_down(context) == expected
+
+
+def test_the_agents_that_passed_since_the_last_release_are_checked_again():
+    context = build_context(S1, [*passed(A1), *reserved(A2), *passed(A2)])
+    assert next_node.list_hosts_to_check(context) == {*SERVERS, A2}
+
+
+@pytest.mark.parametrize(
+    ("context", "name", "was_ready", "is_excused"),
+    [
+        (build_context(A1, failed(A1), resume=True), A1, True, True),
+        (build_context(A1, failed(A1), resume=True), A2, True, False),
+        (build_context(A1), A1, True, False),
+        (build_context(A1, [allow_batches(2), *reserved(A2)]), A2, True, True),
+        (build_context(A1, reserved(A2)), A2, True, False),
+        (build_context(A1, [allow_batches(2)]), A2, True, False),
+        (build_context(A1, [allow_batches(2), *reserved(A1)]), A1, True, False),
+        (build_context(A1, [allow_batches(2), *reserved(S2)]), S2, True, False),
+        (build_context(A1), A2, False, True),
+        (build_context(A1, passed(A2)), A2, False, False),
+        (build_context(A1), S2, False, False),
+    ],
+)
+def test_few_nodes_may_be_broken_while_another_goes(context, name, was_ready, is_excused):
+    context = replace(context, baseline={"nodes": {name: {"ready": was_ready}}})
+    assert next_node._is_excused(context, CLUSTER.node(name)) is is_excused
+
+
+@pytest.mark.parametrize(
+    ("context", "is_cordoned", "running", "expected"),
+    [
+        (build_context(), False, [OLD], ""),
+        (build_context(), True, [OLD], "has been cordoned"),
+        (build_context(S2), True, [OLD], ""),
+        (build_context(facts={"cordoned": [S2]}), True, [OLD], ""),
+        (build_context(), False, [OLD, TARGET], "throughout"),
+        (build_context(), False, ["v1.35.0+rke2r1"], "throughout"),
+        (build_context(S1, passed(S2)), False, [OLD], "throughout"),
+        (build_context(S1, passed(S2)), False, [TARGET], ""),
+        (build_context(kind="restart", target=None), False, [OLD], ""),
+        (build_context(kind="restart", target=None), False, [TARGET], "throughout"),
+    ],
+)
+def test_no_other_node_may_be_in_the_middle_of_a_change(context, is_cordoned, running, expected):
+    def normalize(*versions):
+        return [next_node.normalize_version(version) for version in versions]
+
+    nodes = {S2: {"versions": normalize(OLD)}, S3: {"versions": normalize("v1.35.0+rke2r1")}}
+    heartbeat = SimpleNamespace(name=S2, node=SimpleNamespace(unschedulable=is_cordoned))
+    context = replace(context, baseline={"nodes": nodes})
+    findings = next_node._check_state(context, heartbeat, normalize(*running))
+    assert_refusal("".join(findings), expected)
+
+
+@pytest.mark.parametrize(
+    ("members", "expected"),
+    [
+        (build_members(), ""),
+        (build_members(names=[S1, S3]), f"{S2} has no"),
+        (build_members({S2: DOWN}), "does not respond"),
+        (build_members({S2: {"lag": 10**6}}), "behind the leader"),
+        (build_members({S3: {"is_learner": True}}), "is a learner"),
+    ],
+)
+@pytest.mark.parametrize("check", [next_node.check_etcd_members, etcd.check_voter])
+def test_a_server_needs_a_healthy_voter(check, members, expected):
+    assert_refusal(decide(check(build_context(S2)), members), expected)
+
+
+def test_a_server_with_two_members_has_not_recovered():
+    members = build_members(names=[*SERVERS, S2])
+    assert "has 2 members" in decide(etcd.check_voter(build_context(S2)), members)
+
+
+def test_an_unknown_first_cause_is_no_pass():
+    with pytest.raises(InconclusiveError):
+        decide(waiting.find_first_cause(build_context(), []), [(), NO_ANSWER])
+    assert "is wrong" in decide(waiting.find_first_cause(build_context(), []), [(), PROBLEM])
+
+
+def test_the_last_look_before_a_release_repeats_every_check_of_safety(monkeypatch):
+    names = ["quorum_without_node", "other_api_server", "no_node_in_transition", "etcd_members"]
+    for name in names:
+        monkeypatch.setattr(next_node, f"check_{name}", lambda _, name=name: [name])
+
+    def run_all(context, checks):
+        return [name for check in checks for name in check(context)]
+
+    monkeypatch.setattr(next_node, "find_first_cause", run_all)
+    assert next_node.check_safety_again(build_context()) == names
+
+
+def build_registered(kubelet=OLD):
+    nodes = [
+        SimpleNamespace(
+            name=node.name,
+            runs_etcd=node.runs_etcd,
+            runs_api_server=node.runs_api_server,
+            kubelet=kubelet,
+        )
+        for node in CLUSTER.nodes
+    ]
+    return SimpleNamespace(nodes=nodes)
+
+
+@pytest.mark.parametrize(
+    ("name", "events", "kind", "changes", "expected"),
+    [
+        (A1, [], "upgrade", {}, ""),
+        (A1, [], "encryption-key", {}, ""),
+        (S3, [], "upgrade", {}, f"would lose quorum without {S3} and {S1}"),
+        (S3, [*passed(S1), *reserved(S2)], "upgrade", {}, f"without {S3} and {S2}"),
+        (S3, passed(S1, S2), "upgrade", {}, ""),
+        (S3, passed(S1, S2), "upgrade", {S2: DOWN}, "would lose quorum"),
+        (S3, passed(S1, S2), "encryption-key", {}, "every API server needs the new key"),
+    ],
+)
+def test_a_server_is_skipped_only_if_the_roll_can_spare_it(name, events, kind, changes, expected):
+    cluster = skips.leave_out_nodes(CLUSTER, [name], S1)
+    context = build_context(None, [*events, skip(name)], cluster=cluster, kind=kind)
+    check = skips.check_servers_spared(context, [name], lambda words, *_: words)
+    assert_refusal(decide(check, build_registered(), build_members(changes)), expected)
+
+
+@pytest.mark.parametrize(
+    ("name", "kubelet", "expected"),
+    [
+        (S3, OLD, ""),
+        (S3, "v1.35.9+rke2r1", f"the skipped server {S3} runs"),
+        (S3, "", f"the skipped server {S3} runs"),
+        (A2, "v1.35.9+rke2r1", ""),
+    ],
+)
+def test_no_agent_gets_a_newer_minor_version_than_a_skipped_server(name, kubelet, expected):
+    check = skips.check_skipped_servers_minor(build_context(A1, [skip(name)]))
+    assert_refusal(decide(check, build_registered(kubelet=kubelet)), expected)
+
+
+def test_only_the_failed_nodes_among_the_skipped_ones_need_an_acceptance():
+    findings = skips.check_failures_accepted(build_roll(failed(A1, A2)), [S1, A2], {"skip": "all"})
+    assert [finding.where for finding in findings] == [A2]
+
+
+@pytest.mark.parametrize(
+    ("entry", "where", "options", "is_accepted"),
+    [
+        ("next.test", "a", {}, True),
+        ("before.test", "a", {}, True),
+        ("next.test=a*", "a, ab", {}, True),
+        ("next.test=a", "a", {"by_name_only": True}, True),
+        ("next.test", "a", {"by_name_only": True}, False),
+        ("next.test", "a", {"acceptable": False}, False),
+        ("next.test", "a", {"level": Level.UNKNOWN}, False),
+        ("before.test", "a", {"check": "node.test"}, False),
+        ("next.other", "a", {}, False),
+        ("next.test=b", "a", {}, False),
+        ("next.test=a", "a, b", {}, False),
+        ("next.test=*", "", {}, False),
+    ],
+)
+def test_an_acceptance_covers_only_what_it_names(entry, where, options, is_accepted):
+    context = replace(
+        build_context(accepted={entry: "it is known"}),
+        check=options.get("check", "next.test"),
+        acceptable=options.get("acceptable", True),
+    )
+    finding = Finding("it is broken", where=where, level=options.get("level", Level.FAIL))
+    remaining = context.drop_accepted([finding], by_name_only=options.get("by_name_only", False))
+    assert (remaining == ()) is is_accepted
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, True),
+        ({"name": None}, False),
+        ({"resume": False}, False),
+        ({"kind": "replace"}, False),
+        ({"events": []}, False),
+        ({"cluster": CLUSTER}, False),
+        ({"ready": True}, False),
+        ({"ready": NO_ANSWER}, False),
+        ({"alarms": None}, False),
+        ({"authority": "another"}, False),
+    ],
+    ids=str,
+)
+def test_gates_are_left_out_only_for_the_repair_of_the_node_that_took_the_api_down(
+    monkeypatch, changes, expected
+):
+    options = {"events": failed(S1), "resume": True, "cluster": build_cluster(S1, S2)}
+    answers = {"ready": False, "alarms": (), "authority": "ca"}
+    for key, value in changes.items():
+        (answers if key in answers else options)[key] = value
+
+    def read_readiness(*_):
+        if answers["ready"] is NO_ANSWER:
+            raise InconclusiveError(NO_ANSWER.reason)
+        return SimpleNamespace(ready=answers["ready"])
+
+    for observer, name, refresh in (
+        (outage.Api, "local_response", read_readiness),
+        (outage.EtcdMetrics, "alarms", lambda _: answers["alarms"]),
+        (outage.Identity, "authority_digest", lambda _: answers["authority"]),
+    ):
+        monkeypatch.setattr(observer, name, SimpleNamespace(refresh=refresh))
+    assert outage.is_outage_repair(build_context(identity="ca:uid", **options)) is expected
+
+
+class HeldLock:
+    """A lock that another run holds until it is taken over."""
+
+    def __init__(self, holder):
+        self.holder = holder
+        self.owner = {"run": "mine"}
+
+    def lock(self):
+        raise DrillRefusedError("another run holds the lock")
+
+    def read_lock_owner(self):
+        return self.holder
+
+    def take_over(self, _run):
+        self.holder = self.owner
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_alive", "is_taken_over"),
+    [
+        ({}, False, True),
+        ({}, True, False),
+        ({"roll": "another"}, False, False),
+        ({"host": "elsewhere"}, False, False),
+        ({"log_inode": 0}, False, False),
+        ({"log": None}, False, False),
+    ],
+)
+def test_watch_takes_the_lock_only_from_a_run_of_its_roll_that_is_known_to_be_dead(
+    monkeypatch, tmp_path, changes, is_alive, is_taken_over
+):
+    monkeypatch.setattr(pacing, "may_run_be_alive", lambda *_: is_alive)
+    place = {"host": platform.node(), "log": str(tmp_path), "log_inode": tmp_path.stat().st_ino}
+    locks = HeldLock({"run": "other", "roll": "first"} | place | changes)
+    if is_taken_over:
+        assert "took over" in pacing.lock_for_roll(locks, "first", tmp_path)
+        pacing.require_own_lock(locks)
+        return
+    with pytest.raises(DrillRefusedError):
+        pacing.lock_for_roll(locks, "first", tmp_path)
+    with pytest.raises(CheckFailedError, match="releases nothing"):
+        pacing.require_own_lock(locks)
+    assert locks.locked is False

@@ -57,8 +57,23 @@ def test_health_compares_the_saved_token(lab, tmp_path, changes):
     assert "cannot restore" in result.text
 
 
-def test_a_missing_saved_token_is_no_pass(lab, tmp_path):
-    assert lab.run("H6", controller={"node_token": tmp_path / "missing"}).verdict == "UNKNOWN"
+@pytest.mark.parametrize(
+    ("name", "reason"),
+    [("missing", "No such file"), ("directory", "Is a directory"), ("vault", "is encrypted")],
+)
+def test_a_saved_token_that_cannot_be_read_is_a_warning(lab, tmp_path, name, reason):
+    (tmp_path / "directory").mkdir()
+    (tmp_path / "vault").write_text("$ANSIBLE_VAULT;1.1;AES256\n")
+    result = lab.run("H6", controller={"node_token": tmp_path / name})
+    (finding,) = result.findings
+    assert (result.verdict, finding.code, finding.level) == ("PASS", "H6.saved-token", "WARN")
+    assert reason in finding
+
+
+def test_a_saved_file_that_is_no_token_fails(lab, tmp_path):
+    (tmp_path / "token").write_bytes(b"\x80\x81")
+    result = lab.run("H6", controller={"node_token": tmp_path / "token"})
+    assert (result.verdict, result.codes) == ("FAIL", {"H6.unrestorable"})
 
 
 def test_health_looks_inside_an_archive(lab):

@@ -10,7 +10,8 @@ from rke2_acceptance.components.backup.saved_token import (
     read_saved_token,
 )
 from rke2_acceptance.components.nodes.tokens import Tokens
-from rke2_acceptance.queries.findings import Finding, Fix, Urgency
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix, Level, Urgency
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -22,7 +23,8 @@ if TYPE_CHECKING:
 def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iterator[Finding]:
     """Yield a finding if the inventory names a saved token that the newest snapshot does not need.
 
-    The snapshots must be this cluster's usable ones, oldest first.
+    The snapshots must be this cluster's usable ones, oldest first. A file that cannot be read is
+    only a warning, because an inventory is also used on machines that must not hold the token.
     """
     path = ctx.cluster.controller.get("node_token")
     if path is None:
@@ -31,6 +33,9 @@ def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iter
         saved_hash = read_saved_token(path).short_hash
     except InvalidTokenError as error:
         observed = str(error)
+    except InconclusiveError as error:
+        yield _build_unreadable_token_warning(error)
+        return
     else:
         if snapshots and snapshots[-1].token_hash:
             needed_hash = snapshots[-1].token_hash
@@ -52,5 +57,23 @@ def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iter
         where="snapshots",
         urgency=Urgency.AT_RISK,
         details=[f"the inventory names {path}"],
+        hint=Fix(fix),
+    )
+
+
+def _build_unreadable_token_warning(error: InconclusiveError) -> Finding:
+    """Return the warning that the saved token could not be compared."""
+    reason = error.args[0]
+    fix = (
+        f"Save a private copy of a server's {SERVER_TOKEN_PATH} as the file that "
+        "`controller.node_token` names, or run health on a machine that has it."
+    )
+    return Finding(
+        "the saved token was not compared with the snapshots",
+        code="H6.saved-token",
+        where="snapshots",
+        level=Level.WARN,
+        urgency=Urgency.AT_RISK,
+        details=[reason.observed if isinstance(reason, Finding) else str(error)],
         hint=Fix(fix),
     )

@@ -130,6 +130,16 @@ H6.token:
   repair: >-
     Keep the earlier token until those snapshots are gone, and take a new snapshot on each server.
 
+H6.saved-token:
+  policy: []
+  meaning: >-
+    The file that the inventory names as `controller.node_token` is missing, unreadable or
+    encrypted on this machine, so it is unknown whether the saved token can restore the snapshots.
+  limit: It only warns.
+  repair: >-
+    Save a private copy of a server's `/var/lib/rancher/rke2/server/token` as that file, or run
+    health on a machine that has it.
+
 H6.unrestorable:
   policy: []
   meaning: >-

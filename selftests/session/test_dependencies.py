@@ -39,6 +39,17 @@ def test_every_node():
 def test_first_node():
     pass
 """
+OWN_NAME = """
+import pytest
+
+@pytest.mark.dependency(name="{name}")
+def test_first():
+    assert {passes}
+
+@pytest.mark.dependency(depends=["{name}"], scope="session")
+def test_second():
+    pass
+"""
 
 
 @pytest.fixture
@@ -120,3 +131,27 @@ def test_one_advised_command_catches_up_on_several_phases(tmp_path):
     (advised,) = commands_in(lab(tmp_path, "-m", "gate_c").screen)
     assert suite(*advised.arguments).status == 0
     assert verdicts(tmp_path)["C.8"] == "PASS"
+
+
+@pytest.mark.parametrize("name", ["B.1", "C.3", "C.3[staging]"])
+def test_a_name_that_a_test_declares_is_not_taken_for_a_gate(tmp_path, checks, name):
+    checks.write_text(OWN_NAME.format(name=name, passes=True))
+    result = lab(tmp_path, str(checks))
+    assert (result.status, check_verdicts(tmp_path)) == (0, ["PASS", "PASS"]), result.text
+    assert verdicts(tmp_path) == {}
+
+
+@pytest.mark.parametrize("selection", [(), ("-k", "not test_first")], ids=["fails", "deselected"])
+def test_a_gate_does_not_stand_in_for_a_test_of_the_same_name(reports, checks, selection):
+    checks.write_text(OWN_NAME.format(name="B.4", passes=False))
+    result = lab(reports, str(checks), "--gate=B.4,C.1", *selection)
+    assert verdicts(reports) == {"B.4": "PASS", "C.1": "PASS"}, result.text
+    assert (result.status, check_verdicts(reports)[-1]) == (1, "UNKNOWN")
+
+
+def test_a_test_does_not_stand_in_for_a_gate_of_the_same_name(reports, checks, with_plugin):
+    checks.write_text(OWN_NAME.format(name="B.4", passes=True))
+    plugin = WITHOUT_THE_SUITES_CHECK.replace("assert ", "assert not get_gate(item) or ")
+    with_plugin(plugin, "--lab", f"--reports={reports}", str(checks), "--gate=B.4,C.1")
+    assert verdicts(reports) == {"B.4": "FAIL", "C.1": "BLOCKED"}
+    assert check_verdicts(reports) == ["PASS", "PASS"]

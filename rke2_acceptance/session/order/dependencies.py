@@ -2,11 +2,14 @@
 
 The plugin records the results of this run by itself, but knows nothing of earlier runs. This module
 loads the log's verdicts for the other gates. No other module uses the plugin's manager.
+
+A name that one of the user's tests declares means that test, even if a gate has the same id. The
+plugin then knows the gate under another name, so that neither result can stand in for the other.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import pytest
 from pytest_dependency import DependencyItemStatus, DependencyManager
@@ -20,11 +23,32 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.session.run_state import RunState
 
+_USER_NAMES: Final = pytest.StashKey[set[str]]()
+
+
+def record_user_names(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Remember the names that the `dependency` markers of the user's tests declare."""
+    markers = (item.get_closest_marker("dependency") for item in items if not get_gate(item))
+    names = config.stash.setdefault(_USER_NAMES, set())
+    names.update(str(marker.kwargs.get("name")) for marker in markers if marker)
+
+
+def _is_user_name(item: pytest.Item, name: str) -> bool:
+    """Return whether one of the user's collected tests declares this name."""
+    return name in item.config.stash.get(_USER_NAMES, ())
+
+
+def _get_result_name(item: pytest.Item, key: str) -> str:
+    """Return the name under which the plugin stores a gate's result."""
+    return f"rke2-acceptance gate {key}" if _is_user_name(item, key) else key
+
 
 def mark_gate(item: pytest.Item, prerequisite_keys: list[str]) -> None:
     """Give a gate's test its `dependency` marker, which takes precedence over an earlier one."""
     marker = pytest.mark.dependency(
-        name=get_gate_key(item), depends=prerequisite_keys, scope="session"
+        name=_get_result_name(item, get_gate_key(item)),
+        depends=[_get_result_name(item, key) for key in prerequisite_keys],
+        scope="session",
     )
     item.add_marker(marker, append=False)
 
@@ -35,7 +59,11 @@ def list_named_gates(item: pytest.Item) -> list[str]:
     if marker is None or marker.kwargs.get("scope") != "session":
         return []
     names = map(str, marker.kwargs.get("depends") or ())
-    return [name for name in names if find_gate(name.partition("[")[0])]
+    return [
+        name
+        for name in names
+        if find_gate(name.partition("[")[0]) and not _is_user_name(item, name)
+    ]
 
 
 def list_prerequisite_keys(item: pytest.Item, graph: TaskGraph) -> list[str]:
@@ -55,18 +83,20 @@ def _expand_to_nodes(name: str, graph: TaskGraph) -> list[str]:
     return graph.list_keys(graph.get_gate(name)) or [name]
 
 
-def load_logged_verdicts(item: pytest.Item, run: RunState) -> None:
+def load_logged_verdicts(item: pytest.Item, run: RunState, keys: list[str]) -> None:
     """Give the plugin a result for each of the test's prerequisites that has none from this run."""
     results = DependencyManager.getManager(item, "session").results
     verdicts = run.effective_verdicts
+    for key in keys:
+        # A deferred gate is a skip to pytest, but the runbook continues after it.
+        if run.verdicts.get(key) in {None, Verdict.DEFERRED}:
+            passed = not find_unsatisfied([key], verdicts)
+            results[_get_result_name(item, key)] = _build_result(passed=passed)
     for name in list_named_gates(item):
-        keys = _expand_to_nodes(name, run.graph)
-        for key in keys:
-            # A deferred gate is a skip to pytest, but the runbook continues after it.
-            if run.verdicts.get(key) in {None, Verdict.DEFERRED}:
-                results[key] = _build_result(passed=not find_unsatisfied([key], verdicts))
         if name not in keys:
-            results[name] = _build_result(passed=all(results[key].isSuccess() for key in keys))
+            node_keys = _expand_to_nodes(name, run.graph)
+            passed = all(results[_get_result_name(item, key)].isSuccess() for key in node_keys)
+            results[name] = _build_result(passed=passed)
 
 
 def _build_result(*, passed: bool) -> DependencyItemStatus:
@@ -85,7 +115,7 @@ def list_unmet(item: pytest.Item, keys: list[str]) -> list[str]:
     unmet = []
     for key in keys:
         try:
-            manager.checkDepend([key], item)
+            manager.checkDepend([_get_result_name(item, key)], item)
         except pytest.skip.Exception:
             unmet.append(key)
     return unmet

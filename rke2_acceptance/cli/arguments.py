@@ -10,20 +10,31 @@ from typing import Any, Final
 
 from rke2_acceptance.inventory.text import find_similar
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
+from rke2_acceptance.session.arguments.user_options import find_user_options
 
 _TYPO_SIMILARITY: Final = 0.8
 
 
+def _remove_prefix(argument: str) -> str:
+    """Return `--format` for `--rke2-format`, and any other argument unchanged."""
+    return argument.replace("--rke2-", "--")
+
+
+def has_option(arguments: list[str], name: str) -> bool:
+    """Return whether the option is given, with or without the `--rke2-` prefix."""
+    return any(_remove_prefix(argument).partition("=")[0] == name for argument in arguments)
+
+
 def takes_value(argument: str) -> bool:
     """Return whether the next word is certain to be this option's value."""
-    return argument in {"-k", "-m"} or "metavar" in ALL_OPTIONS.get(argument, {})
+    return argument in {"-k", "-m"} or "metavar" in ALL_OPTIONS.get(_remove_prefix(argument), {})
 
 
 def may_take_value(argument: str) -> bool:
     """Return whether the argument is an option without a value that is not known to be a flag."""
     if not argument.startswith("-") or "=" in argument or argument in {"-", "--"}:
         return False
-    name = argument.replace("--rke2-", "--")
+    name = _remove_prefix(argument)
     if name in ALL_OPTIONS or takes_value(name):
         return takes_value(name)
     from rke2_acceptance.session.commands.launcher import load_pytest_options
@@ -56,8 +67,9 @@ def split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
     """
     positional: list[str] = []
     options: list[str] = []
+    user_options = find_user_options(arguments)
     for previous, argument in pairwise(["", *arguments]):
-        is_value = may_take_value(previous)
+        is_value = previous in user_options or may_take_value(previous)
         is_option = argument.startswith("-") and argument != "-"
         (options if is_value or is_option else positional).append(argument)
     return positional, options

@@ -18,7 +18,7 @@ from rke2_acceptance.inventory.installation import (
 )
 from rke2_acceptance.inventory.secret_files import check_secret_file_option
 from rke2_acceptance.inventory.text import quote_argument, suggest_names
-from rke2_acceptance.session.arguments.options import SUDO_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 
 _USAGE: Final = "backup verify [FILE] --token-file=PATH [OPTIONS]"
 _DESCRIPTION: Final = (
@@ -69,8 +69,8 @@ def main(arguments: list[str]) -> int:
     if has_cluster or not files:
         from rke2_acceptance.session.commands import launcher
 
-        options += [f"--backup-file={file}" for file in files]
-        return launcher.main(["-m", "backup_verify", *add_prefixes(options)])
+        options += [f"--rke2-backup-file={file}" for file in files]
+        return launcher.main(["-m", "backup_verify", *options])
     _refuse_other_options(names)
     if not token_files:
         raise UsageError("name your saved copy of the server token with --token-file=PATH")

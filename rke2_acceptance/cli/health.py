@@ -24,7 +24,8 @@ from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.inventory.text import quote_argument, suggest_names
-from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, SUDO_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, SUDO_OPTIONS
+from rke2_acceptance.session.arguments.user_options import find_user_options
 from rke2_acceptance.session.commands import launcher
 
 _DESCRIPTION: Final = """\
@@ -81,22 +82,23 @@ def _resembles_check(word: str) -> bool:
 
 def to_pytest_arguments(arguments: list[str]) -> list[str]:
     """Return the arguments for pytest, with `--check` in front of each word that names a check."""
+    user_options = find_user_options(arguments)
     translated = (
-        f"--check={word}" if _is_check(word, previous) else word
+        f"--rke2-check={word}" if _is_check(word, previous, user_options) else word
         for previous, word in pairwise(["", *arguments])
     )
-    return ["-m", "health", *add_prefixes(translated)]
+    return ["-m", "health", *translated]
 
 
-def _is_check(argument: str, previous: str) -> bool:
+def _is_check(argument: str, previous: str, user_options: set[str]) -> bool:
     """Return whether a word names a check, rather than a path or the value of an option."""
-    if takes_value(previous):
+    if previous not in user_options and takes_value(previous):
         return False
     if find_check(argument.partition(",")[0]):
         return True
     # A misspelled name is passed on as a check too, so that the error can suggest the right one.
     is_name = re.fullmatch(r"\w[\w,-]{0,200}", argument) and not Path(argument).exists()
-    return bool(is_name) and not may_take_value(previous)
+    return bool(is_name) and not (previous in user_options or may_take_value(previous))
 
 
 def describe(_step: str | None) -> Help:

@@ -14,6 +14,7 @@ from rke2_acceptance.cli.arguments import list_option_values
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import quote_argument
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
+from rke2_acceptance.session.arguments.user_options import find_user_options
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -46,9 +47,10 @@ def list_misread_options(arguments: list[str]) -> Iterator[str]:
 
 def list_overridden_options(arguments: list[str]) -> Iterator[str]:
     """Yield a warning for each option that takes one value, but was given different ones."""
+    user_options = find_user_options(arguments)
     for name, settings in ALL_OPTIONS.items():
         values = [] if "action" in settings else list_option_values(arguments, name)
-        if len(set(values)) < 2:
+        if len(set(values)) < 2 or name in user_options:
             continue
         if name == "--ssh":
             yield (

@@ -14,7 +14,7 @@ from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.inventory.run_kinds import list_shared_options
 from rke2_acceptance.inventory.text import quote_argument
-from rke2_acceptance.session.arguments.options import SUDO_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
 
 _DESCRIPTION: Final = (
@@ -45,4 +45,4 @@ def main(arguments: list[str]) -> int:
             f"network tests all nodes and takes only options, not {quote_argument(words[0])}."
             + suggest_target("network", words[0])
         )
-    return launcher.main(["-m", "network", *add_prefixes(arguments)])
+    return launcher.main(["-m", "network", *arguments])

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from rke2_acceptance.cli.arguments import select_options, split_positional
+from rke2_acceptance.cli.arguments import has_option, select_options, split_positional
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.run_kinds import RESTORE_STEPS
 from rke2_acceptance.inventory.text import quote_argument, suggest_names
-from rke2_acceptance.session.arguments.options import SUDO_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
 
@@ -58,10 +58,10 @@ def main(arguments: list[str]) -> int:
     if step not in RESTORE_STEPS:
         suggestion = suggest_names(step, list(RESTORE_STEPS))
         raise UsageError(f"{quote_argument(step)} is not a step. {suggestion}{steps}")
-    if step == "before" and len(rest) == 1 and not any("--snapshot" in word for word in options):
-        options.append(f"--snapshot={rest.pop()}")
+    if step == "before" and len(rest) == 1 and not has_option(options, "--snapshot"):
+        options.append(f"--rke2-snapshot={rest.pop()}")
     if rest:
         raise UsageError(f"restore {step} takes only options, not {quote_argument(rest[0])}")
     if any(option.startswith("-m") for option in options):
         raise UsageError(f"restore {step} selects its gates itself, so leave out -m")
-    return launcher.main(["-m", f"restore_{step}", *add_prefixes(options)])
+    return launcher.main(["-m", f"restore_{step}", *options])

@@ -8,14 +8,13 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from rke2_acceptance.cli.arguments import select_options, split_positional
+from rke2_acceptance.cli.arguments import has_option, select_options, split_positional
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import find_similar, quote_argument
 from rke2_acceptance.rolls.events import MAINTENANCE_KINDS
-from rke2_acceptance.session.arguments.options import add_prefixes
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.rolls.options import ACTIONS, ROLL_OPTIONS, list_actions_of_option
 
@@ -75,7 +74,7 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
         and positional[1] in ACTIONS
         and positional[0] not in ACTIONS
     ):
-        options.append(f"--kind={positional.pop(0)}")
+        options.append(f"--rke2-kind={positional.pop(0)}")
     action, *names = positional or [""]
     if action not in ACTIONS:
         similar = (
@@ -88,9 +87,9 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
         )
     if any(option.startswith("-m") for option in options):
         raise UsageError(f"`{command} {action}` selects its gates itself, so leave out -m")
-    has_kind = any(option.partition("=")[0] == "--kind" for option in options)
+    has_kind = has_option(options, "--kind")
     if (command, action) == ("maintenance", "before") and names and not has_kind:
-        options.append(f"--kind={names.pop(0)}")
+        options.append(f"--rke2-kind={names.pop(0)}")
     if names and action not in list_actions_of_option("--node"):
         question = ""
         if action == "check":
@@ -103,8 +102,8 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
         raise UsageError(
             f"`{command} {action}` takes only options, not {quote_argument(names[0])}.{question}"
         )
-    nodes = [f"--node={name}" for name in names]
-    return ["-m", f"{command}_{action}", *add_prefixes([*nodes, *options])]
+    nodes = [f"--rke2-node={name}" for name in names]
+    return ["-m", f"{command}_{action}", *nodes, *options]
 
 
 def _describe(command: str, action: str | None) -> Help:

@@ -122,7 +122,7 @@ def activate_suite(config: pytest.Config) -> None:
 
 def _read_image_option(config: pytest.Config) -> dict[str, str]:
     """Return the entry of the inventory's `images` that `--network-image` replaces, if given."""
-    if (image := config.option.network_image) is None:
+    if (image := config.option.rke2_network_image) is None:
         return {}
     from rke2_acceptance.inventory.values import REFERENCE_PATTERN
 

@@ -39,8 +39,9 @@ def run_custom_check(tmp_path, body, *options, **environment):
         ("--reports nodes --lab etcd-qouta", "--reports nodes --lab --rke2-check=etcd-qouta"),
         (
             "--skip-check H6 --junitxml out my/checks",
-            "--rke2-skip-check H6 --junitxml out my/checks",
+            "--skip-check H6 --junitxml out my/checks",
         ),
+        ("--rke2-skip-check H6 H7", "--rke2-skip-check H6 --rke2-check=H7"),
     ],
 )
 def test_arguments_that_name_checks_select_them(arguments, expected):

@@ -9,6 +9,7 @@ import pytest
 
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.user_options import find_user_options
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS, SUITE_ACTIVE
 
@@ -21,17 +22,34 @@ def pytest_load_initial_conftests(
     early_config: pytest.Config, args: list[str], parser: pytest.Parser
 ) -> Generator[None]:
     """Accept the short names of our options, unless a plugin or a conftest.py defines them."""
-    if (prefixed := add_prefixes(args, parser._opt2dest)) != args:
+    claimed = parser._opt2dest.keys() | find_user_options(args)
+    if (prefixed := add_prefixes(args, claimed)) != args:
         # pytest has taken the value in `--check H7` for a path.
         paths = parser.parse_known_args(prefixed).file_or_dir
         early_config.known_args_namespace.file_or_dir = paths
     yield
     args[:] = add_prefixes(args, parser._opt2dest)
+    _warn_about_claimed_options(args, early_config.known_args_namespace.markexpr)
     if {word.partition("=")[0] for word in args} & set(add_prefixes([*HEALTH_OPTIONS, "--json"])):
         # pytest would refuse them before the error could reach the metrics and the webhook.
         unknown = [word for word in parser.parse_known_and_unknown_args(args)[1] if word[:1] == "-"]
         early_config.stash[settings.UNKNOWN_OPTIONS] = unknown
         args[:] = [word for word in args if word not in unknown]
+
+
+def _warn_about_claimed_options(args: list[str], markexpr: str) -> None:
+    """Say which options the selected command would take, if the user had not defined them too.
+
+    Otherwise a plugin that defines `--fail-on` or `--drain` would silently turn it off.
+    """
+    given = {word.partition("=")[0] for word in args}
+    for name in settings.list_options_of_selection(markexpr):
+        (prefixed,) = add_prefixes([name])
+        if name in given and prefixed not in given:
+            sys.stderr.write(
+                f"warning: {name} goes to the plugin or conftest.py that defines it. "
+                f"For the suite's option, use {prefixed}.\n"
+            )
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

@@ -11,12 +11,13 @@ import pytest
 
 from rke2_acceptance.inventory.argument_errors import explain_unknown_arguments
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.inventory.run_kinds import RUN_KINDS, list_shared_options
+from rke2_acceptance.inventory.run_kinds import RUN_KINDS, list_selected_kinds, list_shared_options
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import (
     ALL_OPTIONS,
     HEALTH_OPTIONS,
     OPTION_CHOICES,
+    PREFIXED_OPTIONS,
     add_prefixes,
 )
 from rke2_acceptance.session.rolls.options import parse_marker
@@ -25,6 +26,7 @@ UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
 LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()
 """The reason why each selected check that does not apply to the cluster was left out, by id."""
 _ROLL_STEP_OPTIONS: Final = {"upgrade_check": ("--format", "--fail-on")}
+_HEALTH_MARKER: Final = re.compile(r"(?<!not )\bhealth\b")
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,5})([smh]?)")
 _SECONDS_PER_UNIT: Final = {"": 1, "s": 1, "m": 60, "h": 3600}
 _SCHEDULED_DEADLINE: Final = "10m"
@@ -38,7 +40,14 @@ def list_given_options(config: pytest.Config) -> list[str]:
 
 def selects_health(config: pytest.Config) -> bool:
     """Return whether `-m` asks for the health checks."""
-    return re.search(r"(?<!not )\bhealth\b", config.option.markexpr) is not None
+    return _HEALTH_MARKER.search(config.option.markexpr) is not None
+
+
+def list_options_of_selection(markexpr: str) -> list[str]:
+    """Return the short names of the prefixed options that may apply to what `-m` selects."""
+    if parse_marker(markexpr) or list_selected_kinds(markexpr):
+        return list(PREFIXED_OPTIONS)
+    return [*HEALTH_OPTIONS, "--json"] if _HEALTH_MARKER.search(markexpr) else []
 
 
 def list_accepted_options(config: pytest.Config) -> list[str]:

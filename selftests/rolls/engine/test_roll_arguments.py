@@ -25,8 +25,12 @@ EXAMPLES = ROOT / "inventories" / "examples"
 @pytest.mark.parametrize(
     ("line", "expected"),
     [
-        ("upgrade before --to v1 --drain", "upgrade_before --rke2-to v1 --rke2-drain"),
-        ("upgrade next --resume a --lab", "upgrade_next --rke2-node=a --rke2-resume --lab"),
+        ("upgrade before --to v1 --drain", "upgrade_before --to v1 --drain"),
+        ("upgrade next --resume a --lab", "upgrade_next --rke2-node=a --resume --lab"),
+        (
+            "maintenance before --rke2-kind reboot a",
+            "maintenance_before --rke2-node=a --rke2-kind reboot",
+        ),
         ("maintenance before reboot a", "maintenance_before --rke2-node=a --rke2-kind=reboot"),
         ("maintenance reboot node a", "maintenance_node --rke2-node=a --rke2-kind=reboot"),
     ],

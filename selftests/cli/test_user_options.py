@@ -1,0 +1,164 @@
+"""An option that a user defines is the user's, even if the suite has one of the same name."""
+
+import sys
+from types import SimpleNamespace
+
+import pytest
+from _pytest.config import _prepareconfig
+
+from rke2_acceptance.cli import dispatch
+from rke2_acceptance.session.arguments.options import ALL_OPTIONS, OPTIONS, PREFIXED_OPTIONS
+from rke2_acceptance.session.arguments.user_options import find_user_options
+
+COMMANDS = [
+    "health H10",
+    "run",
+    "plan",
+    "ping",
+    "adopt b --by=Ana --record=wiki",
+    "init --ssh=server.invalid",
+    "network",
+    "backup verify",
+    "restore before",
+    "upgrade before",
+    "maintenance next",
+    "--lab",
+    "pytest",
+]
+COMMANDS_WITH_PATHS = ["health H10", "run", "plan", "--lab", "pytest"]
+SUITE_FLAGS = [name for name, settings in PREFIXED_OPTIONS.items() if "metavar" not in settings]
+SUITE_VALUE_OPTIONS = [name for name in PREFIXED_OPTIONS if name not in SUITE_FLAGS]
+
+
+@pytest.fixture
+def parse(monkeypatch, tmp_path):
+    """Return a function that lets pytest parse a command line, and returns its configuration."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
+    configs = []
+
+    def parse_command(command, *arguments, plugin=None):
+        def parse_only(pytest_arguments, plugins=()):
+            options = ["--capture=no", "--assert=plain", "--import-mode=importlib"]
+            all_plugins = [*plugins, plugin] if plugin else list(plugins)
+            configs.append(_prepareconfig([*options, *pytest_arguments], all_plugins))
+            return 0
+
+        monkeypatch.setattr(pytest, "main", parse_only)
+        if command == "pytest":
+            pytest.main(list(arguments))
+        else:
+            dispatch._dispatch([*command.split(), *arguments])
+        return configs[-1]
+
+    yield parse_command
+    for config in reversed(configs):
+        config._ensure_unconfigure()
+    for name, module in list(sys.modules.items()):
+        if str(vars(module).get("__file__")).startswith(str(tmp_path)):
+            del sys.modules[name]
+
+
+def create_plugin(names):
+    """Return a plugin that defines these options, each with a value."""
+
+    def pytest_addoption(parser):
+        for name in names:
+            parser.addoption(name)
+
+    return SimpleNamespace(pytest_addoption=pytest_addoption)
+
+
+def write_conftest(directory, *, with_value=(), flags=()):
+    """Write a conftest.py that defines these options, and return its directory as a string."""
+    lines = ["def pytest_addoption(parser):"]
+    lines += [f"    parser.addoption({name!r})" for name in with_value]
+    lines += [f"    parser.addoption({name!r}, action='store_true')" for name in flags]
+    directory.mkdir(exist_ok=True)
+    (directory / "conftest.py").write_text("\n".join(lines))
+    return str(directory)
+
+
+def list_given_suite_options(config):
+    """Return the short names of the suite's prefixed options that have received a value."""
+    return [name for name in PREFIXED_OPTIONS if config.getoption(f"--rke2-{name[2:]}")]
+
+
+def test_no_option_is_added_without_a_prefix():
+    # pytest crashes if a user defines one of these, so new options belong in `PREFIXED_OPTIONS`.
+    assert set(OPTIONS) == {
+        *("--inventory", "--ssh", "--forget", "--write-inventory", "--reports", "--operator"),
+        *("--ask-sudo-password", "--sudo-password-file", "--sudo-password-hosts"),
+        *("--lab", "--scenario", "--lab-inventory", "--lab-rtt", "--lab-nodes"),
+        *("--gate", "--authorize", "--scope", "--window", "--attest", "--with-prerequisites"),
+        *("--adopt", "--adopt-details", "--plan", "--ping", "--clear-latch", "--release-lock"),
+    }
+
+
+def test_the_suite_registers_only_the_options_of_its_tables(parse):
+    group = parse("run")._parser.getgroup("rke2")
+    registered = {name for option in group.options for name in option.names()}
+    assert registered == {*OPTIONS, *(f"--rke2-{name[2:]}" for name in PREFIXED_OPTIONS)}
+    assert ALL_OPTIONS.keys() - OPTIONS.keys() - PREFIXED_OPTIONS.keys() == {"--ssh-config"}
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_plugin_gets_every_option_that_it_defines(parse, tmp_path, command):
+    # Some commands require that the value of `--token-file` exists.
+    (tmp_path / "mine").touch()
+    arguments = [f"{name}=mine" for name in PREFIXED_OPTIONS]
+    config = parse(command, "--lab", *arguments, plugin=create_plugin(PREFIXED_OPTIONS))
+    assert {config.getoption(name) for name in PREFIXED_OPTIONS} == {"mine"}
+    assert list_given_suite_options(config) == (["--check"] if "H10" in command else [])
+
+
+@pytest.mark.parametrize("command", COMMANDS_WITH_PATHS)
+def test_a_conftest_may_define_a_flag_as_an_option_with_a_value_and_vice_versa(
+    parse, tmp_path, command
+):
+    path = write_conftest(tmp_path / "checks", with_value=SUITE_FLAGS, flags=SUITE_VALUE_OPTIONS)
+    arguments = [word for name in SUITE_FLAGS for word in (name, "shop")]
+    config = parse(command, *arguments, *SUITE_VALUE_OPTIONS, path)
+    assert {config.getoption(name) for name in SUITE_FLAGS} == {"shop"}
+    assert {config.getoption(name) for name in SUITE_VALUE_OPTIONS} == {True}
+    assert config.args == [path]
+
+
+@pytest.mark.parametrize(
+    ("command", "name", "expected"),
+    [
+        ("health H10", "--check", ["H10"]),
+        ("maintenance before reboot", "--kind", "reboot"),
+        ("upgrade node rke-cp01", "--node", ["rke-cp01"]),
+        ("restore before nightly", "--snapshot", "nightly"),
+    ],
+)
+def test_the_words_of_a_subcommand_stay_with_the_suite(parse, command, name, expected):
+    config = parse(command, plugin=create_plugin([name]))
+    assert (config.getoption(f"--rke2-{name[2:]}"), config.getoption(name)) == (expected, None)
+
+
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("health --wait=5", True),
+        ("restore before --server=shop", True),
+        ("upgrade before --to=v1", True),
+        ("health --wait=5 --rke2-wait=10m", False),
+        ("health --server=shop", False),
+        ("run --wait=5", False),
+    ],
+)
+def test_losing_an_option_of_the_command_gives_a_warning(parse, capsys, line, warns):
+    parse(line, plugin=create_plugin(["--wait", "--server", "--to"]))
+    assert ("For the suite's option, use --rke2-" in capsys.readouterr().err) == warns
+
+
+def test_a_conftest_near_the_value_of_an_option_takes_nothing(parse, tmp_path):
+    write_conftest(tmp_path, with_value=["--server", "--snapshot"])
+    (tmp_path / "nightly.db").touch()
+    (tmp_path / "copies").mkdir()
+    arguments = ["--snapshot", "nightly.db", "--save-to", "copies", "--server", "rke-cp01"]
+    assert find_user_options(arguments) == set()
+    config = parse("restore before", *arguments)
+    assert list_given_suite_options(config) == ["--snapshot", "--server", "--save-to"]

@@ -14,6 +14,7 @@ from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.host.units import Unit
+from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.rolls.checks import etcd, next_node, outage, pacing, skips, waiting
 from rke2_acceptance.rolls.checks.context import RollContext
@@ -32,6 +33,7 @@ from selftests.rolls.test_rule_refusals import (
     reserved,
 )
 from selftests.rolls.test_skips import CLUSTER, SERVERS, skip
+from selftests.rolls.test_store import NOW
 
 NO_ANSWER = Unknown("no answer")
 PROBLEM = (Finding("something is wrong"),)
@@ -53,14 +55,18 @@ def build_context(name=S1, events=(), *, cluster=CLUSTER, resume=False, **openin
     )
 
 
-def decide(check, *answers):
-    """Return the text of a check's findings, after sending it as many answers as it asks for."""
+def run_check(check, *answers):
+    """Return a check's findings, after sending it as many answers as it asks for."""
     for answer in (None, *answers):
         try:
             check.send(answer)
         except StopIteration as stop:
-            return "\n".join(stop.value)
+            return stop.value
     raise AssertionError("the check needs another answer")
+
+
+def decide(check, *answers):
+    return "\n".join(run_check(check, *answers))
 
 
 def assert_refusal(refusal, expected):
@@ -428,3 +434,41 @@ def test_watch_takes_the_lock_only_from_a_run_of_its_roll_that_is_known_to_be_de
     with pytest.raises(CheckFailedError, match="releases nothing"):
         pacing.require_own_lock(locks)
     assert locks.locked is False
+
+
+@pytest.mark.parametrize(
+    ("phase", "volume", "uid", "level"),
+    [
+        ("Bound", "pv-1", "1", None),
+        ("Bound", "pv-2", "1", Level.FAIL),
+        ("Pending", "pv-1", "1", Level.FAIL),
+        ("Lost", "pv-1", "2", Level.FAIL),
+        ("Bound", "pv-2", "2", Level.WARN),
+    ],
+)
+def test_a_claim_that_has_lost_its_volume_stops_the_roll(phase, volume, uid, level):
+    baseline = {"claims": {"shop/gone": "pv-0", "shop/db": "pv-1"}, "claim_uids": {"shop/db": "1"}}
+    check = next_node.check_claims(replace(build_context(), baseline=baseline))
+    findings = run_check(check, {"shop/db": SimpleNamespace(phase=phase, volume=volume, uid=uid)})
+    assert [finding.level for finding in findings] == ([level] if level else [])
+
+
+@pytest.mark.parametrize(
+    ("robustness", "resume", "is_down", "expected"),
+    [
+        ("healthy", False, False, ""),
+        ("degraded", False, True, "is degraded"),
+        ("faulted", False, False, "is faulted"),
+        ("degraded", True, False, "is degraded"),
+        ("degraded", True, True, ""),
+        ("faulted", True, True, "is faulted"),
+    ],
+)
+def test_a_degraded_volume_allows_only_the_repair_of_a_node_that_is_down(
+    monkeypatch, robustness, resume, is_down, expected
+):
+    volume = SimpleNamespace(status=SimpleNamespace(robustness=robustness))
+    monkeypatch.setattr(next_node, "read_list", lambda *_: {"longhorn/data": volume})
+    check = next_node.check_longhorn_volumes(build_context(A1, failed(A1), resume=resume))
+    response = HttpResponse(None, 200, b"", NOW, 0)
+    assert_refusal(decide(check, response, is_down), expected)

@@ -1,0 +1,212 @@
+"""What `watch` may withdraw, which node it checks next, and when it reports a broken rule."""
+
+import json
+from copy import deepcopy
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.pod_model import PodObject
+from rke2_acceptance.queries.kube.workloads import Job
+from rke2_acceptance.queries.requests import HttpResponse
+from rke2_acceptance.rolls.checks import watch, withdrawal
+from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.transport.errors import ChannelRefusedError, TransportError
+from selftests.rolls.test_gate_refusals import build_context
+from selftests.rolls.test_rule_refusals import A1, S1, S2, S3, build_roll, failed, passed, reserved
+from selftests.rolls.test_skips import AGENTS, CLUSTER, SERVERS, skip
+from selftests.rolls.test_store import NOW, build_event
+
+
+def build_object(kind, name):
+    item = MagicMock(spec=kind, uid=f"uid of {name}", namespace="upgrade", deleting=False)
+    item.name = name
+    item.metadata.resource_version = "7"
+    item.path_of.return_value = name
+    return item
+
+
+JOB = build_object(Job, "job")
+POD = build_object(PodObject, "pod")
+
+
+def build_state(*, jobs=(), pods=(), has_begun=False, has_label=True):
+    """Return what the controller is doing on the agent."""
+    node = SimpleNamespace(get_label=lambda _: "roll")
+    activity = SimpleNamespace(unfinished_jobs=jobs, waiting_pods=pods, is_changing_node=has_begun)
+    return SimpleNamespace(
+        released={A1: node} if has_label else {},
+        jobs={A1: activity},
+        get_jobs=lambda _: activity,
+        list_outdated_plans=list,
+    )
+
+
+class Controller:
+    """An API that shows these states in turn, and records the changes that it is sent."""
+
+    def __init__(self, monkeypatch, *states, status=202, timeout=60.0):
+        self.changes = []
+        self.bodies = {}
+        self.logged = []
+        self.status = status
+        remaining = iter(states)
+        jobs = SimpleNamespace(state=lambda: next(remaining))
+        monkeypatch.setattr(withdrawal, "UpgradeJobs", lambda *_: jobs)
+        monkeypatch.setattr(withdrawal, "_POLL_SECONDS", 0)
+        monkeypatch.setattr(withdrawal.Plans, "set_label", SimpleNamespace(refresh=self._set_label))
+        cluster = replace(CLUSTER, limits=replace(CLUSTER.limits, kubectl=timeout))
+        self.withdrawal = withdrawal.Withdrawal(cluster, self, self._log)
+
+    def refresh(self, requests):
+        (request,) = requests
+        self._record(f"{request.method} {request.path}")
+        self.bodies[request.path] = json.loads(request.body)
+        return {request: HttpResponse(request, self.status, b"{}", NOW, 0)}
+
+    def _set_label(self, _name, value):
+        self._record(f"label {value}")
+
+    def _record(self, change):
+        assert self.logged.pop() == "sending"
+        self.changes.append(change)
+
+    def _log(self, _title, *, state, **_):
+        self.logged.append(state)
+
+
+def test_the_job_goes_first_then_its_waiting_pod_and_the_label_last(monkeypatch):
+    states = [build_state(jobs=[JOB], pods=[POD]), build_state(pods=[POD]), build_state()]
+    controller = Controller(monkeypatch, *states, build_state(has_label=False))
+    controller.withdrawal.withdraw()
+    assert controller.changes == ["DELETE job", "DELETE pod", "label None"]
+    assert controller.bodies == {
+        "job": {
+            "preconditions": {"uid": JOB.uid, "resourceVersion": "7"},
+            "propagationPolicy": "Orphan",
+        },
+        "pod": {"preconditions": {"uid": POD.uid, "resourceVersion": "7"}},
+    }
+    assert controller.withdrawal.deleted_jobs == {A1}
+
+
+def test_a_job_that_starts_just_before_its_deletion_is_left_alone(monkeypatch):
+    states = [build_state(jobs=[JOB]), build_state(jobs=[JOB], has_begun=True)]
+    controller = Controller(monkeypatch, *states, status=409)
+    controller.withdrawal.withdraw([A1])
+    assert controller.changes == ["DELETE job"]
+    assert (controller.withdrawal.running, controller.withdrawal.deleted_jobs) == ({A1}, set())
+
+
+def test_a_job_that_starts_as_the_label_is_removed_gets_the_label_back(monkeypatch):
+    started = build_state(jobs=[JOB], has_begun=True, has_label=False)
+    controller = Controller(monkeypatch, build_state(), started)
+    controller.withdrawal.withdraw([A1])
+    assert controller.changes == ["label None", "label roll"]
+
+
+@pytest.mark.parametrize(("status", "timeout"), [(202, 0.0), (403, 60.0)])
+def test_the_label_stays_if_the_job_does_not_go_away(monkeypatch, status, timeout):
+    controller = Controller(monkeypatch, build_state(jobs=[JOB]), status=status, timeout=timeout)
+    with pytest.raises(InconclusiveError):
+        controller.withdrawal.withdraw([A1])
+    assert controller.changes == ["DELETE job"]
+
+
+@pytest.mark.parametrize(
+    ("events", "changed", "at_target", "expected"),
+    [
+        ([], [], [], None),
+        ([], [S2], [], S2),
+        ([], [A1], [], None),
+        (passed(*SERVERS), [A1], [], A1),
+        (failed(S2), [], [], S2),
+        (reserved(S2), [], [], None),
+        (reserved(S2), [], [S1, S2], S2),
+        ([], [], [S1], None),
+        ([], [S2], [S1], S1),
+        ([], [], [*SERVERS, *AGENTS], S1),
+    ],
+)
+def test_a_node_is_checked_only_after_its_change_and_after_the_servers(
+    events, changed, at_target, expected
+):
+    tracker = watch.ProgressTracker(set(changed), set(at_target))
+    assert tracker.find_node_to_check(build_context(None, events)) == expected
+
+
+@pytest.mark.parametrize(
+    ("events", "polls", "expected"),
+    [
+        ([], [{S3}, {S3}], [A1]),
+        ([], [{S3}], []),
+        ([], [{S3}, set()], []),
+        ([skip(A1)], [{S3}, {S3}], []),
+        ([build_event(EventType.VIOLATION, agents=[A1])], [{S3}, {S3}], []),
+    ],
+)
+def test_an_agent_that_goes_before_a_server_is_reported_once_two_polls_show_it(
+    monkeypatch, events, polls, expected
+):
+    tracker = watch.ProgressTracker({S1, A1})
+    for unchanged in polls:
+        monkeypatch.setattr(watch, "run_query", lambda *_, unchanged=unchanged: unchanged)
+        tracker.observe(build_context(None, events))
+    assert tracker.early_agents == expected
+
+
+def test_assuming_that_a_node_has_passed_does_not_change_the_roll():
+    roll = build_roll([])
+    before = deepcopy(roll)
+    assert watch.assume_passed(roll, S1, [S2]).reserved_nodes == [S2]
+    assert roll == before
+
+
+class Ports:
+    """A transport on which other servers' ports are closed in each round of probes."""
+
+    tunnel_origin = "bastion"
+
+    def __init__(self, rounds, reason):
+        self._rounds = iter(rounds)
+        self._reason = reason
+        self._down = ()
+
+    def allow_reconnect(self, _hosts):
+        self._down = next(self._rounds)
+
+    def connect_tunnel_origin(self):
+        pass
+
+    def open_tunnel(self, address, _port, _timeout):
+        if any(address == str(CLUSTER.node(name).address) for name in self._down or ()):
+            raise ChannelRefusedError(self._reason)
+        return SimpleNamespace(close=lambda: None)
+
+    def round_trip(self, _timeout):
+        if self._down is None:
+            raise TransportError("the bastion is gone")
+
+
+@pytest.mark.parametrize(
+    ("rounds", "reason", "skipped", "expected"),
+    [
+        ([[S1, S2], [S1, S2]], "Connection refused", [], {S1, S2}),
+        ([SERVERS, SERVERS], "Connection refused", [], {*SERVERS}),
+        ([[S1, S2], [S1, S2]], "No route to host", [], {S1, S2}),
+        ([SERVERS], "No route to host", [], set()),
+        ([[S1]], "Connection refused", [], set()),
+        ([[S1, S2], [S2, S3]], "Connection refused", [], set()),
+        ([[S1, S2], None], "Connection refused", [], set()),
+        ([[S1, S2]], "Connection refused", [S2], set()),
+    ],
+)
+def test_two_servers_are_down_at_once_only_if_two_rounds_show_it(rounds, reason, skipped, expected):
+    monitor = watch.ServerMonitor(CLUSTER, Ports([[], *rounds], reason))
+    monitor.skipped = skipped
+    monitor.observe()
+    monitor.observe()
+    assert monitor.overlap.keys() == expected

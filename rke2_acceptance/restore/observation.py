@@ -19,6 +19,7 @@ from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles, build_root_request
 from rke2_acceptance.components.nodes.setting_keys import get_value
+from rke2_acceptance.components.nodes.setting_values import reveal_value
 from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE, Startup, parse_settings
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.components.restore.reset import (
@@ -164,7 +165,7 @@ class RestoreObserver(Observer):
         effective = parse_settings(node, unit, files)
         return NodeSettings(
             config_file=unit.config_path,
-            snapshot_directory=get_value(effective.values, "etcd-snapshot-dir"),
+            snapshot_directory=reveal_value(get_value(effective.values, "etcd-snapshot-dir")),
             server_url=get_value(effective.values, "server"),
             server_origin=effective.locate("server"),
             has_server_drop_in=len(own_files) < len(files),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import posixpath
-import re
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,6 +14,7 @@ from rke2_acceptance.components.backup.losses import find_losses
 from rke2_acceptance.components.backup.saved_token import read_saved_token
 from rke2_acceptance.components.backup.verify import verify_snapshot
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
+from rke2_acceptance.components.nodes.private_files import is_absolute_path
 from rke2_acceptance.inventory.text import format_age, quote_argument, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Level, require_no_findings
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.backup.saved_token import SavedToken
     from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile
     from rke2_acceptance.restore.context import RestoreContext
-
-_PLAIN_PATH = re.compile(r"/[\w./@+:-]+", re.ASCII)
 
 
 def check_snapshot_restorable(ctx: RestoreContext) -> Iterator[Finding]:
@@ -127,7 +125,7 @@ def _find_on_hosts(ctx: RestoreContext, name: str) -> Iterator[SnapshotFile]:
             locations += [(ctx.cluster.admin_host, path) for path in copies]
     for host, path in dict.fromkeys(locations):
         with suppress(InconclusiveError):
-            if _PLAIN_PATH.fullmatch(path) and (file := files.file_details(host, path)):
+            if is_absolute_path(path) and (file := files.file_details(host, path)):
                 yield file
 
 

@@ -7,17 +7,20 @@ import string
 from functools import cache
 
 import pytest
+import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.applylog.redaction import suite_text
 from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor
+from rke2_acceptance.health.examination.known_causes import load_known_lines
 from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
 from selftests.applylog.test_redact import PLANTED, SECRET
 from selftests.applylog.test_redact_fields import HIDDEN
 from selftests.applylog.test_redact_fields import SECRET as FIELD_SECRET
 
 OBJECT = "argocd/sealed-secrets"
+NODE = "rke-platform01"
 TEMPLATES = [text.replace(SECRET, "<value>") for text in PLANTED.values() if SECRET in text]
 TEMPLATES += [
     text.replace(FIELD_SECRET, "<value>") for text in HIDDEN.values() if FIELD_SECRET in text
@@ -30,18 +33,52 @@ TEMPLATES += [
 ]
 
 
+def read_product_files(pattern):
+    for folder in (PACKAGE_DIR, SUITE_DIR / "tests", SUITE_DIR / "fixtures"):
+        for path in folder.rglob(pattern):
+            if {"lab", "redaction"}.isdisjoint(path.relative_to(folder).parts):
+                yield path.read_text("utf-8")
+
+
+@cache
+def syntax_trees():
+    return list(map(ast.parse, read_product_files("*.py")))
+
+
+@cache
+def data_texts():
+    """Return every string in the data files, such as the known causes and the findings' repairs."""
+    pending = [yaml.load(text, yaml.CSafeLoader) for text in read_product_files("*.yaml")]
+    strings = set()
+    while pending:
+        value = pending.pop()
+        if isinstance(value, str):
+            strings.add(value)
+        elif isinstance(value, dict | list):
+            pending += value.values() if isinstance(value, dict) else value
+    return sorted(strings)
+
+
 @cache
 def literals():
-    """Return every string literal of the product, read from the source and not as redaction does.
+    """Return every fixed text of the product, read from the source and not as redaction does.
 
     An f-string contributes its fixed parts.
     """
-    strings = set()
-    for folder in (PACKAGE_DIR, SUITE_DIR / "tests", SUITE_DIR / "fixtures"):
-        for path in folder.rglob("*.py"):
-            if {"lab", "redaction"}.isdisjoint(path.relative_to(folder).parts):
-                strings.update(strings_in(ast.parse(path.read_text("utf-8"))))
-    return sorted(strings)
+    return sorted({*data_texts(), *(text for tree in syntax_trees() for text in strings_in(tree))})
+
+
+def list_completed_texts():
+    """Return the f-strings and the templates in the data files, with a value in each field."""
+
+    def complete(part):
+        if isinstance(part, ast.Constant):
+            return part.value
+        return NODE if re.search("node|host|server|name", ast.unparse(part.value)) else "7"
+
+    nodes = (node for tree in syntax_trees() for node in ast.walk(tree))
+    texts = {"".join(map(complete, n.values)) for n in nodes if isinstance(n, ast.JoinedStr)}
+    return sorted(texts | {re.sub(r"\{\w+\}", "rke2-server", text) for text in data_texts()})
 
 
 def strings_in(tree):
@@ -103,11 +140,18 @@ def test_no_part_of_a_learned_secret_survives_where_a_rule_takes_another_part(te
 
 
 @pytest.mark.thorough
-def test_no_literal_of_the_product_is_altered():
+def test_no_text_of_the_product_is_altered():
     assert any(path.parent.name == "health" for path in suite_text.list_source_files())
     assert len(messages()) > 2000
     redactor = redactor_that_learned(["password", "certificate", "snapshot", "evidence"])
-    assert [text for text in literals() if redactor.redact_text(text) != text] == []
+    redactor.add_password("kube-system#encryption/registries")
+    texts = [*literals(), *list_completed_texts()]
+    assert [text for text in texts if redactor.redact_text(text) != text] == []
+
+
+def test_the_repair_for_a_rejected_node_password_names_the_secret():
+    repair = load_known_lines().causes["node-password"].repair
+    assert "Secret NAME.node-password.rke2 in" in Redactor().redact_text(repair)
 
 
 @pytest.mark.thorough

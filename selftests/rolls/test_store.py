@@ -197,6 +197,7 @@ def test_an_id_or_a_target_that_is_unsafe_in_a_command_is_damage(cluster, hosts,
 
 def test_saved_facts_keep_their_values_under_names_that_look_like_secrets():
     facts = {"node_states": {"vault-secrets1": {"boot_id": "ab12"}}, "token_sha256": "cd" * 32}
+    facts["snapshot"] = {"path": "/mnt/secrets=yes/etcd/before-upgrade"}
     assert redact_event_data({"facts": facts}) == {"facts": facts}
     assert "hunter2" not in redact_event_data({"reason": "it said password=hunter2"})["reason"]
 

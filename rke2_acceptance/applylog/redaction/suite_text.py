@@ -1,7 +1,7 @@
 """The suite's own fixed text, which is public and which redaction therefore never removes.
 
-The text is read from the compiled modules, so a new message is covered as soon as it is written.
-It is loaded only when something is about to be redacted.
+The text is read from the compiled modules and the data files, so a new message is covered as soon
+as it is written. It is loaded only when something is about to be redacted.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from pathlib import Path
 
 _EXCLUDED_DIRECTORIES: Final = (
@@ -29,9 +29,10 @@ _MAX_PHRASE_LENGTH: Final = 4096
 
 
 def list_source_files() -> list[Path]:
-    """Return the modules whose text can reach the console, the log or a report."""
+    """Return the modules and data files whose text can reach the console, the log or a report."""
     excluded = tuple(f"{directory}/" for directory in _EXCLUDED_DIRECTORIES)
-    package = (path for path in PACKAGE_DIR.rglob("*.py") if not str(path).startswith(excluded))
+    files = (*PACKAGE_DIR.rglob("*.py"), *PACKAGE_DIR.rglob("*.yaml"))
+    package = (path for path in files if not str(path).startswith(excluded))
     return [*package, *(SUITE_DIR / "tests").rglob("*.py"), *(SUITE_DIR / "fixtures").rglob("*.py")]
 
 
@@ -79,13 +80,18 @@ def _load_literals() -> str:
     strings: set[str] = set()
     for path in list_source_files():
         try:
-            strings.update(
-                _extract_strings(SourceFileLoader(path.stem, str(path)).get_code(path.stem))
-            )
+            strings.update(_read_strings(path))
         except (OSError, SyntaxError, ValueError):
             # A broken file only means that more is redacted. pytest reports the file itself.
             continue
     return "\0".join(strings) + "\0"
+
+
+def _read_strings(path: Path) -> Iterable[str]:
+    """Return the strings of a module, or the text of a data file with its lines joined."""
+    if path.suffix == ".yaml":
+        return [" ".join(path.read_text("utf-8").split())]
+    return _extract_strings(SourceFileLoader(path.stem, str(path)).get_code(path.stem))
 
 
 def _extract_strings(code: CodeType | None) -> Iterator[str]:

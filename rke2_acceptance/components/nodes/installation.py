@@ -9,14 +9,18 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.path_lookup import query_paths
-from rke2_acceptance.components.nodes.private_files import is_plain_path
+from rke2_acceptance.components.nodes.private_files import is_absolute_path
 from rke2_acceptance.components.nodes.setting_keys import (
     FORMS,
     Form,
     get_component_flags,
     get_value,
 )
-from rke2_acceptance.components.nodes.setting_values import describe_value, reduce_value
+from rke2_acceptance.components.nodes.setting_values import (
+    describe_value,
+    reduce_value,
+    reveal_value,
+)
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.text import sanitize
@@ -113,7 +117,9 @@ class Installation(Observer):
             get_value(startup.values, "etcd-snapshot-dir"),
             get_component_flags(startup.values, "kubelet-arg").get("root-dir", ""),
         )
-        snapshots, kubelet = (shlex.quote(path) if is_plain_path(path) else "" for path in paths)
+        snapshots, kubelet = (
+            shlex.quote(path) if is_absolute_path(path) else "" for path in map(reveal_value, paths)
+        )
         return snapshots, kubelet
 
     @query

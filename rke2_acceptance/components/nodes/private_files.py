@@ -78,6 +78,11 @@ def is_plain_path(path: str) -> bool:
     return _PLAIN_PATH.fullmatch(path) is not None
 
 
+def is_absolute_path(path: str) -> bool:
+    """Return whether the text is an absolute path that may be used once it has been quoted."""
+    return path.startswith("/") and path.isprintable()
+
+
 def quote_patterns(patterns: Iterable[str]) -> str:
     """Return the paths as words in which the shell interprets nothing but wildcards."""
     unique = list(dict.fromkeys(patterns))

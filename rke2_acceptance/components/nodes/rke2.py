@@ -10,8 +10,8 @@ from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     RETAINED_CONFIG_KEYS,
 )
-from rke2_acceptance.components.nodes.setting_keys import FORMS, ConfigValues, Form, get_items
-from rke2_acceptance.components.nodes.setting_values import describe_value
+from rke2_acceptance.components.nodes.setting_keys import FORMS, ConfigValues, Form
+from rke2_acceptance.components.nodes.setting_values import describe_setting, reveal_value
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.commands import RKE2_CONFIG
@@ -151,12 +151,11 @@ class Rke2(Observer):
     def config_values(self, node: Node) -> Query[ConfigValues]:
         """Return the effective values of the settings that the runbook's gates read."""
         startup = yield from self.observer_for(Startup).settings.subquery(node)
-        values = {}
-        for key in sorted(RETAINED_CONFIG_KEYS & startup.values.keys()):
-            takes_one = FORMS[key] in {Form.BOOLEAN, Form.URL}
-            items = startup.values[key][-1:] if takes_one else get_items(startup.values, key)
-            values[key] = tuple(describe_value(item) for item in items if item)
-        return values
+        settings = {**startup.file_values, **startup.values}
+        return {
+            key: _list_config_items(key, settings[key])
+            for key in sorted(RETAINED_CONFIG_KEYS & settings.keys())
+        }
 
     def query_config_values(self, node: str) -> Query[ConfigValues]:
         """Query `config_values` for the node with this name, as a part of another query."""
@@ -180,6 +179,17 @@ class Rke2(Observer):
         stat = self.command_on(node, f"sudo -n stat -c '%a %U %G %F' {RKE2_CONFIG}")
         folder, values = yield stat, or_unknown(self.query_config_values(node))
         return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
+
+
+def _list_config_items(key: str, values: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the items of a setting in the form that custom checks rely on."""
+    if FORMS[key] is Form.BOOLEAN:
+        items = [{"true": "True", "false": "False"}.get(value, value) for value in values[-1:]]
+    elif FORMS[key] is Form.URL:
+        items = list(values[-1:])
+    else:
+        items = [item for value in values for item in value.split(",")]
+    return tuple(reveal_value(item) for item in items if item)
 
 
 def check_rke2_config(configuration: Rke2ClusterConfig, cluster: Cluster) -> Findings:
@@ -211,7 +221,7 @@ def _check_node_config(settings: Rke2NodeConfig, cluster: Cluster) -> Iterator[F
         return
 
     def build_mismatch(key: str, expected: str) -> Finding:
-        observed = sanitize(", ".join(values.get(key, ())), 80) or "not set"
+        observed = sanitize(describe_setting(key, values.get(key, ())), 80) or "not set"
         return Finding(f"RKE2's {key} is {observed}", expected=expected)
 
     if values.get("cni") != ("none",):

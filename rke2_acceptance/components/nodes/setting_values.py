@@ -2,6 +2,7 @@
 
 A typing mistake can move a secret into any setting. A value that does not have the form that its
 key expects is therefore replaced by a placeholder, which is equal only to that of the same value.
+Placeholders serve to compare and to show. Code that acts on a value calls `reveal_value`.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_interface
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.private_files import is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, FORMS, Form, is_credential
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.queries.secrets import register_logins, register_password, register_secret
@@ -26,7 +28,10 @@ if TYPE_CHECKING:
 # With a key that lasts only for this run, a placeholder cannot be used to guess its value.
 _DIGEST_KEY: Final = secrets.token_bytes(16)
 _PLACEHOLDER: Final = re.compile(r"<hidden [0-9a-f]{16}>")
+_PLACEHOLDER_DESCRIPTION: Final = "<unexpected text that may be a secret>"
 _MAX_VALUE_LENGTH: Final = 4096
+_unexpected_values: dict[str, str] = {}
+"""The value behind each placeholder, except for those of credentials."""
 
 _BOOTSTRAP_TOKEN: Final = r"[a-z0-9]{6}\.[a-z0-9]{16}"
 _TOKEN_PREFIX: Final = re.compile(r"(K10[0-9a-f]*)::([^:]*:)?")
@@ -38,6 +43,11 @@ _HOST: Final = (
 )
 # After a space, only an extension tells the rest of a path from a line that YAML has joined to it.
 _PATH: Final = r"/[\w./@+=:,~-]*( [\w ./-]*\.[a-z]{2,6})?"
+_ORDINARY_NAME: Final = re.compile(
+    r"\w{1,4}|\d{1,8}|(?:k[38]s|rke2)?"
+    r"(?:[A-Z]{1,8}|[A-Z]?[a-z]{1,24}|[A-Z]{0,4}(?:[A-Z][a-z]{2,14}){1,4})\d{0,4}"
+)
+"""Matches what people write, such as `NAS` or `kubernetesmaster01`, but hardly a random text."""
 _LABEL_NAME: Final = r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
 _LABEL_KEY: Final = rf"([a-z0-9]([-a-z0-9.]{{0,251}}[a-z0-9])?/)?{_LABEL_NAME}"
 _PATTERNS: Final = {
@@ -90,6 +100,15 @@ class HiddenToken(str):
 
     __slots__ = ("digest",)
     digest: TokenDigest | None
+
+
+class _RevealedValue(str):
+    """A value that may include a secret, and which a traceback or an assertion does not show."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return repr(_PLACEHOLDER_DESCRIPTION)
 
 
 def parse_token(text: str) -> TokenDigest | None:
@@ -154,7 +173,9 @@ def keep_if_expected(form: Form, value: str) -> str:
 def _reduce_item(form: Form, item: str) -> str:
     """Return one item of a value, or its placeholder."""
     if not _has_form(form, item):
-        return _hide(item.lower() if form is Form.HOSTS else item)
+        placeholder = _hide(item.lower() if form is Form.HOSTS else item)
+        _unexpected_values[placeholder] = item
+        return placeholder
     # A secret in base64 can be a valid label with an empty value.
     if form is Form.LABELS and "." not in item:
         return f"{_hide(item)}="
@@ -167,12 +188,26 @@ def _has_form(form: Form, item: str) -> bool:
         return False
     if form in _PATTERNS and re.fullmatch(_PATTERNS[form], item):
         return True
+    if form is Form.PATH and is_plain_path(item):
+        return not _list_possible_secrets(item)
+    if form is Form.HOSTS and re.fullmatch(r"[\w-]{1,63}", item):
+        return not _list_possible_secrets(item)
     try:
         ip_interface(item)
     except ValueError:
         return False
     # The zone of an IPv6 address may be any text.
     return form in {Form.ADDRESSES, Form.HOSTS} and "%" not in item
+
+
+def _list_possible_secrets(value: str) -> list[str]:
+    """Return the words of a value that look generated, apart from a path at its start."""
+    words = value.split()[1:] if value.startswith("/") else value.split()
+    return [
+        word
+        for word in words
+        if not all(map(_ORDINARY_NAME.fullmatch, re.findall("[A-Za-z0-9]+", word)))
+    ]
 
 
 def _hide(value: str) -> str:
@@ -186,9 +221,27 @@ def is_hidden(value: str) -> bool:
     return _PLACEHOLDER.fullmatch(value) is not None
 
 
+def reveal_value(value: str) -> str:
+    """Return a value as RKE2 reads it, and have the words that may be secrets redacted.
+
+    The placeholder of a credential is not replaced.
+    """
+    revealed = _PLACEHOLDER.sub(lambda match: _unexpected_values.get(match[0], match[0]), value)
+    if revealed == value:
+        return value
+    for word in _list_possible_secrets(revealed):
+        register_secret(word)
+    return _RevealedValue(revealed)
+
+
+def describe_setting(key: str, values: Iterable[str]) -> str:
+    """Return revealed values for a message, without those that do not have the expected form."""
+    return ", ".join(describe_value(reduce_value(key, value)) for value in values)
+
+
 def describe_value(value: str) -> str:
     """Return a value with an explanation in place of its placeholders."""
-    return _PLACEHOLDER.sub("<unexpected text that may be a secret>", value)
+    return _PLACEHOLDER.sub(_PLACEHOLDER_DESCRIPTION, value)
 
 
 def quote_value(value: str) -> str:

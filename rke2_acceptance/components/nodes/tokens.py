@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles, is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import get_value
-from rke2_acceptance.components.nodes.setting_values import HiddenToken, TokenDigest, parse_token
+from rke2_acceptance.components.nodes.setting_values import (
+    HiddenToken,
+    TokenDigest,
+    parse_token,
+    reveal_value,
+)
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -31,7 +36,7 @@ class Tokens(Observer):
     def configured(self, node: Node, key: str) -> Query[TokenDigest | None]:
         """Return the `token` or `agent-token` that RKE2 would start with, if there is one."""
         settings = yield self.observer_for(Startup).settings.subquery(node)
-        if path := get_value(settings.values, f"{key}-file"):
+        if path := reveal_value(get_value(settings.values, f"{key}-file")):
             if not is_plain_path(path):
                 return None
             files = yield self.observer_for(PrivateFiles).read.subquery(node, [path])

@@ -24,7 +24,7 @@ from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateF
 from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.nodes.rke2_config import parse_flags
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS
-from rke2_acceptance.components.nodes.setting_values import parse_token
+from rke2_acceptance.components.nodes.setting_values import describe_setting, parse_token
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.components.nodes.unit_file import parse_environment_file, parse_service
 from rke2_acceptance.components.preconditions.proxmox import (
@@ -193,7 +193,7 @@ def _check_config(configuration: Rke2ClusterConfig, node: Node) -> Iterator[str]
     for key in FORBIDDEN_CONFIG_KEYS:
         values = require_known(settings.values).get(key)
         if values and BOOLEANS.get(values[-1]) is not False:
-            yield f"config.yaml sets `{key}` to {excerpt(', '.join(values))}"
+            yield f"config.yaml sets `{key}` to {excerpt(describe_setting(key, values))}"
 
 
 def _check_unit_file(setup: ServerSetup) -> Iterator[str]:

@@ -9,6 +9,7 @@ from rke2_acceptance.components.nodes.readiness import (
     build_unregistered_finding,
     check_node_matches_inventory,
 )
+from rke2_acceptance.components.nodes.setting_values import describe_setting
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
@@ -79,8 +80,10 @@ def check_worker_joins_through_vip(
     The address of a single server works only while that server is up.
     """
     expected_url = f"https://{cluster.network.vip}:{cluster.network.supervisor_port}"
-    if (server := ", ".join(config_values.get("server", ())).removesuffix("/")) == expected_url:
+    urls = [url.removesuffix("/") for url in config_values.get("server", ())]
+    if urls == [expected_url]:
         return ()
+    server = describe_setting("server", urls)
     hint = Diagnose(f"on {node.name}: sudo grep -rl ^server: /etc/rancher/rke2")
     return (
         build_node_finding(

@@ -15,7 +15,7 @@ from rke2_acceptance.components.nodes.passwords import register_registry_passwor
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles
 from rke2_acceptance.components.nodes.setting_keys import get_value
-from rke2_acceptance.components.nodes.setting_values import reduce_settings
+from rke2_acceptance.components.nodes.setting_values import reduce_settings, reveal_value
 from rke2_acceptance.components.nodes.start_rules import identity, server_url, tokens
 from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
 from rke2_acceptance.components.nodes.start_rules.shared_settings import (
@@ -132,7 +132,7 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
 def _register_moved_registry_passwords(ctx: Context, node: Node) -> Query[None]:
     """Register the passwords in the file that `private-registry` names, if it is set."""
     startup = yield ctx.query(Startup).settings.subquery(node)
-    if path := get_value(startup.values, "private-registry"):
+    if path := reveal_value(get_value(startup.values, "private-registry")):
         files = yield ctx.query(PrivateFiles).read.subquery(node, [path])
         for file in files.values():
             register_registry_passwords(file)

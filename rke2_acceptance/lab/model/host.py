@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+import yaml
+
+from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.versions import Rke2Installation
 
 if TYPE_CHECKING:
@@ -14,6 +18,8 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.lab.model.filesystem import FileSystem, SharedDirectory
     from rke2_acceptance.lab.model.layout import Machine
+
+_CONFIG_PATH = "/etc/rancher/rke2/config.yaml"
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,8 +208,28 @@ class Host:
 
     @property
     def snapshots_dir(self) -> str:
-        """Return the directory that has a server's etcd snapshots."""
-        return f"{self.db_dir}/snapshots"
+        """Return the directory that has a server's etcd snapshots.
+
+        A configured directory is used once it exists, so that a scenario need not create it.
+        """
+        configured = str(self.read_settings().get("etcd-snapshot-dir", [""])[-1])
+        is_usable = configured.startswith("/") and self.files.exists(configured)
+        return configured if is_usable else f"{self.db_dir}/snapshots"
+
+    def read_settings(self) -> dict[str, list[Any]]:
+        """Return the values of each key in config.yaml and its drop-ins, skipping damaged files."""
+        names = sorted(self.files.list_directory(f"{_CONFIG_PATH}.d"))
+        drop_ins = [
+            f"{_CONFIG_PATH}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))
+        ]
+        settings: dict[str, list[Any]] = {}
+        for path in (_CONFIG_PATH, *drop_ins):
+            with suppress(FileError, yaml.YAMLError, AttributeError):
+                for key, value in yaml.safe_load(self.files.read(path)).items():
+                    name = key.removesuffix("+")
+                    earlier = settings.get(name, []) if key.endswith("+") else []
+                    settings[name] = earlier + (value if isinstance(value, list) else [value])
+        return settings
 
     def synchronize_files(self) -> None:
         """Exchange the files of the shared directory with the other labs."""

@@ -127,16 +127,22 @@ class SharedState:
         return result
 
 
-def redact_event_data(value: Any) -> Any:
-    """Return the data of an event with its texts redacted, but nothing hidden because of its key.
+def redact_event_data(data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the data of an event as it is stored on the cluster, with its free text redacted.
 
-    Later gates compare these values, and a key may be a node's name such as `vault-secrets1`.
+    The `facts` are names, paths and digests that later gates compare and use, so they are kept as
+    they are. The log redacts its own copy of them.
     """
+    return {key: _convert_to_json(value, keep_text=key == "facts") for key, value in data.items()}
+
+
+def _convert_to_json(value: Any, *, keep_text: bool) -> Any:
+    """Return a value as JSON. Nothing is hidden because of its key, which may be a node's name."""
     if isinstance(value, dict):
-        return {key: redact_event_data(item) for key, item in value.items()}
+        return {key: _convert_to_json(item, keep_text=keep_text) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [redact_event_data(item) for item in value]
-    return REDACTOR.redact_value(value)
+        return [_convert_to_json(item, keep_text=keep_text) for item in value]
+    return str(value) if keep_text and isinstance(value, str) else REDACTOR.redact_value(value)
 
 
 def _is_superfluous(event: RollEvent, current: Roll | None) -> bool:

@@ -2,12 +2,8 @@
 
 import json
 import re
-from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
-
-import yaml
 
 from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, copy_json, get_object_key
@@ -26,7 +22,6 @@ from rke2_acceptance.lab.contents.node_passwords import (
 from rke2_acceptance.lab.contents.nodes import build_node
 from rke2_acceptance.lab.contents.populate import populate_new_cluster
 from rke2_acceptance.lab.model import actions, provision
-from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host, LinkState, SshdState
 from rke2_acceptance.lab.model.layout import MachineRole
 from rke2_acceptance.lab.model.pki import Pki
@@ -46,25 +41,11 @@ _DAEMON_SET_COUNTS = (
 )
 
 
-def _read_settings(host: Host) -> dict[str, list[Any]]:
-    """Return the values of each key in config.yaml and its drop-ins, skipping damaged files."""
-    names = sorted(host.files.list_directory(f"{CONFIG_PATH}.d"))
-    drop_ins = [f"{CONFIG_PATH}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))]
-    settings: dict[str, list[Any]] = {}
-    for path in (CONFIG_PATH, *drop_ins):
-        with suppress(FileError, yaml.YAMLError, AttributeError):
-            for key, value in yaml.safe_load(host.files.read(path)).items():
-                name = key.removesuffix("+")
-                earlier = settings.get(name, []) if key.endswith("+") else []
-                settings[name] = earlier + (value if isinstance(value, list) else [value])
-    return settings
-
-
 @restart_hook
 def publish_arguments(world: World, host: Host) -> None:
     """Write the node's settings to the annotation `rke2.io/node-args`, with secrets masked."""
     arguments = ["server" if host.machine.role is MachineRole.CONTROL_PLANE else "agent"]
-    for key, values in _read_settings(host).items():
+    for key, values in host.read_settings().items():
         for value in values:
             text = json.dumps(value) if isinstance(value, bool) else str(value)
             text = "" if value is None else text
@@ -213,7 +194,7 @@ def _start_for_the_first_time(world: World, host: Host) -> None:
         return
     world.maintenance.wiped_hosts.remove(host.name)
     config, is_server = host.files.read(CONFIG_PATH), host in world.control_planes
-    founds_cluster = is_server and "server" not in _read_settings(host)
+    founds_cluster = is_server and "server" not in host.read_settings()
     if is_server:
         other_seed = replace(world.seed, value=world.seed.derive_bytes("founded", host.name))
         provision.provision_control_plane(world, host, Pki(other_seed) if founds_cluster else None)

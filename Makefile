@@ -46,6 +46,7 @@ test-ci: .venv/.bench ## run the part of test-rest that fits into CI's time
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines
 
+machines-full: export RKE2_LAB_VERSION ?= v1.36.3+rke2r1
 machines-full: .venv/.bench ## as root on Linux: run the longer tests on the machines lab, which CI leaves out
 	@.ci/step 'discovery from one SSH login' $(python) -m machines acceptance --fault ssh
 	@.ci/step 'health under real faults' $(python) -m machines acceptance --fault health
@@ -57,7 +58,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'checks between the nodes of a roll' $(python) -m machines acceptance --fault roll-checks
 	@.ci/step 'the upgrade playbook on real pods' $(python) -m machines acceptance --fault pod-upgrade
 	@.ci/step 'the real upgrade controller' $(python) -m machines acceptance --fault controller
-	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
+	@.ci/step 'the runbook under every fault, and a restore' $(python) -m machines acceptance --fault all-faults --fault restore
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 
 bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes

@@ -14,6 +14,7 @@ from machines import (
     faults,
     lab,
     network,
+    releases,
     tofu_verification,
     topology,
     units,
@@ -155,6 +156,9 @@ def _handle_undo(options: argparse.Namespace) -> int:
 def _handle_acceptance(options: argparse.Namespace) -> int:
     """Test the suite against the healthy and the faulty lab, and return the exit status."""
     _select_units(options.units)
+    if Stage.UPGRADE in options.fault:
+        # The target of this stage is compiled from the sources of the runbook's version.
+        os.environ[releases.VERSION_VARIABLE] = topology.RKE2_VERSION
     with lab.lock_lab():
         return acceptance.run_acceptance(selected=options.fault, keep_lab=options.keep)
 

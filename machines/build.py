@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from machines import dirs, gobuild, image, layer, units
+from machines import dirs, gobuild, image, layer, releases, topology, units
 from machines.commands import run_command
 from machines.console import print_line, progress_step
 from machines.errors import LabError
@@ -32,7 +32,6 @@ _PACKAGES_BY_TOOL: Final = {
 }
 _CACHE_RETENTION_SECONDS: Final = 7 * 24 * 3600.0
 """How long a layer stays in the cache after it was last used."""
-_GO_HINT: Final = "install Go 1.26 or newer (go.dev/dl) and put it on PATH"
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +74,7 @@ def build_layers(*, real_pods: bool = False) -> Layers:
         LabError: A tool is missing or a build failed. The message says how to fix it.
     """
     require_root()
+    version = releases.get_selected_version()
     dirs.make_private_dir(dirs.get_cache_dir())
     _require_tools()
     units_layer = units.build_units_layer()
@@ -83,7 +83,7 @@ def build_layers(*, real_pods: bool = False) -> Layers:
         runtime = programs.build_runtime_layer(base)
         layers = Layers(base, pods_layer.build_pods_layer(base, runtime), units_layer, runtime)
     else:
-        layers = Layers(base, layer.build_rke2_layer(), units_layer)
+        layers = Layers(base, layer.build_rke2_layer(version), units_layer)
     _prune_cache(layers)
     return layers
 
@@ -103,10 +103,6 @@ def _require_tools() -> None:
                 env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"},
                 timeout=600.0,
             )
-    if shutil.which("go") is None and any(
-        not module.get_output_dir().is_dir() for module in gobuild.MODULES
-    ):
-        raise LabError(f"the Go compiler is missing: {_GO_HINT}")
 
 
 def _prune_cache(layers: Layers) -> None:
@@ -114,7 +110,11 @@ def _prune_cache(layers: Layers) -> None:
 
     Several checkouts share the cache, and each has its own entries.
     """
-    modules = (*gobuild.MODULES, gobuild.CONTROLLERS_MODULE)
+    modules = (
+        *gobuild.MODULES,
+        gobuild.CONTROLLERS_MODULE,
+        *releases.list_go_modules(topology.RKE2_VERSION),
+    )
     in_use = {*layers.directories, *(module.get_output_dir() for module in modules)}
     for directory in filter(Path.exists, in_use):
         os.utime(directory)

@@ -15,7 +15,7 @@ from machines.console import progress_step
 from machines.errors import LabError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
 PROXMOX_PROVIDER: Final = "terraform-provider-proxmox"
 STATIC_POD_PROGRAMS: Final = (
@@ -184,16 +184,22 @@ MODULES: Final = (
         "-s -w -X sigs.k8s.io/kwok/pkg/consts.Version=0.7.0",
         _KWOK_EDITS,
     ),
-    define_kubernetes_module(topology.RKE2_VERSION),
-    define_rke2_module(topology.RKE2_VERSION),
     GoModule(PROXMOX_PROVIDER, {PROXMOX_PROVIDER: f"rke2-acceptance.invalid/{PROXMOX_PROVIDER}"}),
-    # Without the flag that releases use, OpenTofu reports itself as a development build.
-    GoModule(
-        "tofu",
-        {"tofu": "github.com/opentofu/opentofu/cmd/tofu"},
-        "-s -w -X github.com/opentofu/opentofu/version.dev=no",
-    ),
 )
+"""The programs of the runbook's lab that are the same in every version of RKE2."""
+
+
+def build_programs(modules: Iterable[GoModule]) -> dict[str, Path]:
+    """Build the modules unless they are cached, and return the path of each program.
+
+    Raises:
+        LabError: `go` is missing, or a build failed.
+    """
+    paths: dict[str, Path] = {}
+    for module in modules:
+        directory = build_go_module(module)
+        paths |= {name: directory / name for name in module.programs}
+    return paths
 
 
 def build_go_module(module: GoModule) -> Path:
@@ -206,6 +212,10 @@ def build_go_module(module: GoModule) -> Path:
     target = module.get_output_dir()
     if target.is_dir():
         return target
+    if shutil.which("go") is None:
+        raise LabError(
+            "the Go compiler is missing: install Go 1.26 or newer (go.dev/dl) and put it on PATH"
+        )
     with dirs.build_atomically(target) as partial:
         partial.mkdir(parents=True)
         with progress_step(f"fetching the Go modules of {module.name}"):

@@ -25,6 +25,7 @@ from machines import (
     mounts,
     network,
     provisioning,
+    releases,
     topology,
     workers,
     workstation,
@@ -286,7 +287,7 @@ def _write_inventory(commits: Mapping[str, str]) -> None:
             commits=commits,
             group_vars=workstation.GROUP_VAR_NAMES,
             versions={
-                "rke2": topology.RKE2_VERSION,
+                "rke2": releases.get_selected_version(),
                 "etcd": topology.ETCD_VERSION,
                 "cilium": topology.CILIUM_VERSION,
                 "ansible-core": workstation.ANSIBLE_VERSION,

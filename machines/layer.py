@@ -9,7 +9,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from machines import dirs, gobuild, topology
+from machines import conda, dirs, gobuild, releases, topology
 
 ARCHITECTURE: Final = {"aarch64": "arm64"}.get(platform.machine(), "amd64")
 GUEST_SOURCE_DIR: Final = Path(__file__).parent / "guest"
@@ -22,7 +22,6 @@ RKE2_BIN_DIR: Final = Path("var/lib/rancher/rke2/bin")
 
 # The programs that are installed outside `LIBRARY_DIR`. The provider goes where OpenTofu searches.
 _PROGRAM_PATHS: Final = {
-    **{name: RELEASES_DIR / topology.RKE2_VERSION / name for name in gobuild.STATIC_POD_PROGRAMS},
     "rke2": Path("usr/local/bin/rke2"),
     "kubectl": RKE2_BIN_DIR / "kubectl",
     gobuild.PROXMOX_PROVIDER: SHARE_DIR
@@ -47,10 +46,10 @@ GUEST_FILES: Final = {
 }
 
 
-def compute_cache_key() -> str:
-    """Return a key that changes whenever a program or a file of the layer changes."""
-    digest = hashlib.sha256(repr((GUEST_FILES, _PROGRAM_PATHS)).encode())
-    for module in gobuild.MODULES:
+def compute_cache_key(version: str) -> str:
+    """Return a key that changes whenever a program or a file of this version's layer changes."""
+    digest = hashlib.sha256(repr((GUEST_FILES, _PROGRAM_PATHS, conda.OPENTOFU_PACKAGES)).encode())
+    for module in (*gobuild.MODULES, *releases.list_go_modules(version)):
         digest.update(module.compute_cache_key().encode())
     for path in sorted(GUEST_SOURCE_DIR.rglob("*")):
         if path.is_file() and path.suffix != ".pyc":
@@ -59,26 +58,23 @@ def compute_cache_key() -> str:
     return digest.hexdigest()[:16]
 
 
-def get_layer_dir() -> Path:
-    """Return the cache directory for the layer, which may not exist yet."""
-    return dirs.get_cache_dir() / f"layer-{compute_cache_key()}"
-
-
-def build_rke2_layer() -> Path:
-    """Assemble the layer unless it is cached, and return its directory.
+def build_rke2_layer(version: str) -> Path:
+    """Assemble the layer of this RKE2 version unless it is cached, and return its directory.
 
     Raises:
-        LabError: A Go module failed to build.
+        LabError: A program could not be built or installed.
     """
-    target = get_layer_dir()
+    target = dirs.get_cache_dir() / f"layer-{compute_cache_key(version)}"
     if target.is_dir():
         return target
+    programs = {"tofu": conda.install_conda_packages(conda.OPENTOFU_PACKAGES) / "tofu"}
+    programs |= releases.collect_programs(version)
+    programs |= gobuild.build_programs(gobuild.MODULES)
+    destinations = {name: RELEASES_DIR / version / name for name in gobuild.STATIC_POD_PROGRAMS}
+    destinations |= _PROGRAM_PATHS
     with dirs.build_atomically(target) as partial:
-        for module in gobuild.MODULES:
-            programs = gobuild.build_go_module(module)
-            for program in module.programs:
-                destination = _PROGRAM_PATHS.get(program, LIBRARY_DIR / "bin" / program)
-                link_program(programs / program, partial / destination)
+        for name, program in programs.items():
+            link_program(program, partial / destinations.get(name, LIBRARY_DIR / "bin" / name))
         install_guest(partial)
     return target
 

@@ -75,7 +75,9 @@ STANDALONE_STAGES: Final = frozenset(
 """The stages that do not need the runbook's gates to have run before."""
 
 _RUNBOOK_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
-DEFAULT_STAGES: Final = frozenset({Stage.SNAPSHOTS, Stage.TESTINFRA, Stage.RESTORE, Stage.PODS})
+DEFAULT_STAGES: Final = frozenset(
+    {Stage.SNAPSHOTS, Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.RESTORE, Stage.PODS}
+)
 DEFAULT_FAULTS: Final = frozenset({"token-readable"})
 """The runbook's faults that CI has time for."""
 

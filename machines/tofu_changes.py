@@ -5,6 +5,7 @@ from __future__ import annotations
 import zipfile
 from typing import TYPE_CHECKING, Final
 
+from machines import topology
 from machines.tofu import (
     HYPERVISOR_DIR,
     MAIN_FILE,
@@ -117,7 +118,7 @@ def downgrade_plan_version(production_dir: Path) -> None:
     plan = production_dir / PLAN_FILE
     with zipfile.ZipFile(plan) as old:
         parts = {name: old.read(name) for name in old.namelist()}
-    parts["tfplan"] = parts["tfplan"].replace(b"1.10.6", b"1.10.5")
+    parts["tfplan"] = parts["tfplan"].replace(topology.OPENTOFU_VERSION.encode(), b"1.10.5")
     with zipfile.ZipFile(plan, "w", zipfile.ZIP_DEFLATED) as new:
         for name, content in parts.items():
             new.writestr(name, content)

@@ -15,14 +15,18 @@ from machines.errors import LabError
 
 CLUSTER_NAME: Final = "wetopi-machines"
 RKE2_VERSION: Final = "v1.36.3+rke2r1"
+"""The runbook's version, whose Kubernetes programs are compiled."""
+PREBUILT_VERSION: Final = "v1.34.3+rke2r1"
+"""The default version of the runbook's lab, whose Kubernetes programs come from conda-forge."""
 UPGRADE_VERSION: Final = "v1.36.4+rke2r1"
-"""The target of the `upgrade` stage, which is built from the same sources."""
+"""The target of the `upgrade` stage, which is built from the sources of `RKE2_VERSION`."""
 POD_LAB_VERSION: Final = "v1.34.0+rke2r1"
 """The version of the lab with real pods, whose Kubernetes programs are prebuilt."""
-POD_LAB_UPGRADE_VERSION: Final = "v1.34.3+rke2r1"
+POD_LAB_UPGRADE_VERSION: Final = PREBUILT_VERSION
 ETCD_VERSION: Final = "3.6.14"
 COREDNS_VERSION: Final = "1.13.1"
 CILIUM_VERSION: Final = "1.20.1"
+OPENTOFU_VERSION: Final = "1.11.5"
 
 NODE_LAN: Final = IPv4Network("10.72.0.0/23")
 POD_NETWORK: Final = IPv4Network("10.64.0.0/14")

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from .config import Config
 
 _INITIAL_VERSIONS: Final = frozenset({"v1.34.0+rke2r1", "v1.36.3+rke2r1"})
+_COMPILED_VERSIONS: Final = frozenset({"v1.36.3+rke2r1", "v1.36.4+rke2r1"})
 _SERVICE_ACCOUNT_ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 
 
@@ -36,6 +37,15 @@ _ETCD_IMAGE: Final = get_etcd_image(VERSION)
 _KUBERNETES_IMAGE: Final = get_kubernetes_image(VERSION)
 
 
+def _build_command(program: str) -> tuple[str, ...]:
+    """Return the start of a Kubernetes program's command line.
+
+    A prebuilt program must be told to report RKE2's version. A compiled one already does.
+    """
+    path = str(RELEASE / program)
+    return (path,) if VERSION in _COMPILED_VERSIONS else (path, f"--version={VERSION}")
+
+
 def build_server_pods(config: Config) -> tuple[StaticPod, ...]:
     """Return the static pods of a control plane in the order in which they start."""
     return (
@@ -55,7 +65,7 @@ def build_kube_proxy_pod(config: Config) -> StaticPod:
         "kube-proxy",
         _KUBERNETES_IMAGE,
         (
-            str(RELEASE / "kube-proxy"),
+            *_build_command("kube-proxy"),
             f"--cluster-cidr={config.cluster_cidr}",
             "--conntrack-max-per-core=0",
             "--conntrack-tcp-timeout-close-wait=0s",
@@ -72,7 +82,7 @@ def build_kube_proxy_pod(config: Config) -> StaticPod:
 def _build_api_server_argv(config: Config) -> tuple[str, ...]:
     """Return the command line of kube-apiserver."""
     return (
-        str(RELEASE / "kube-apiserver"),
+        *_build_command("kube-apiserver"),
         f"--advertise-address={config.node_ip}",
         "--allow-privileged=true",
         "--anonymous-auth=false",
@@ -115,7 +125,7 @@ def _build_controller_manager_argv(config: Config) -> tuple[str, ...]:
     """Return the command line of kube-controller-manager."""
     kubeconfig = f"{CREDENTIALS}/controller.kubeconfig"
     return (
-        str(RELEASE / "kube-controller-manager"),
+        *_build_command("kube-controller-manager"),
         "--allocate-node-cidrs=true",
         f"--authentication-kubeconfig={kubeconfig}",
         f"--authorization-kubeconfig={kubeconfig}",
@@ -136,7 +146,7 @@ def _build_scheduler_argv() -> tuple[str, ...]:
     """Return the command line of kube-scheduler."""
     kubeconfig = f"{CREDENTIALS}/scheduler.kubeconfig"
     return (
-        str(RELEASE / "kube-scheduler"),
+        *_build_command("kube-scheduler"),
         f"--authentication-kubeconfig={kubeconfig}",
         f"--authorization-kubeconfig={kubeconfig}",
         "--bind-address=127.0.0.1",

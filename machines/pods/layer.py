@@ -8,13 +8,14 @@ import tarfile
 from pathlib import Path
 from typing import Final
 
-from machines import dirs, gobuild, layer, topology
+from machines import conda, dirs, gobuild, layer, topology
 from machines.commands import run_command
 from machines.console import progress_step
 from machines.guest import components
 from machines.guest.real import registry, runtime, settings
 from machines.pods import programs
 from machines.pods.images import ImageLayer, ImageStore
+from machines.releases import collect_programs
 
 BUSYBOX_IMAGE: Final = "busybox:1.36"
 """The name under which the suite expects busybox. The program is Debian's static build."""
@@ -34,8 +35,8 @@ def build_pods_layer(image: Path, runtime_layer: Path) -> Path:
     target = dirs.get_cache_dir() / f"layer-pods-{_compute_cache_key(runtime_layer)}"
     if target.is_dir():
         return target
-    paths = _collect_programs()
-    releases = {version: _collect_release(version) for version in _VERSIONS}
+    paths = _collect_shared_programs()
+    releases = {version: collect_programs(version) for version in _VERSIONS}
     with dirs.build_atomically(target) as root, progress_step("writing the images"):
         layer.install_guest(root)
         for name in ("etcdctl", "etcdutl", "helm-controller"):
@@ -64,7 +65,8 @@ def pack_chart(directory: Path, path: Path) -> None:
 
 def _compute_cache_key(runtime_layer: Path) -> str:
     """Return a key that changes whenever anything in the layer changes."""
-    recipe = (runtime_layer.name, layer.compute_cache_key(), _VERSIONS, programs.HELM_PACKAGES)
+    release_keys = [layer.compute_cache_key(version) for version in _VERSIONS]
+    recipe = (runtime_layer.name, release_keys, conda.HELM_PACKAGES)
     digest = hashlib.sha256(repr(recipe).encode())
     digest.update(gobuild.CONTROLLERS_MODULE.compute_cache_key().encode())
     for pattern in ("layer.py", "images.py", "files/*", "charts/**/*.yaml"):
@@ -73,21 +75,11 @@ def _compute_cache_key(runtime_layer: Path) -> str:
     return digest.hexdigest()[:16]
 
 
-def _collect_programs() -> dict[str, Path]:
+def _collect_shared_programs() -> dict[str, Path]:
     """Return the path of each program that is the same in both releases."""
-    paths = {"helm": programs.install_conda_packages(programs.HELM_PACKAGES) / "helm"}
-    for module in (gobuild.COREDNS_MODULE, gobuild.ETCD_MODULE, gobuild.CONTROLLERS_MODULE):
-        directory = gobuild.build_go_module(module)
-        paths |= {name: directory / name for name in module.programs}
-    return paths
-
-
-def _collect_release(version: str) -> dict[str, Path]:
-    """Return the path of each program that belongs to this version of RKE2."""
-    kubernetes = programs.install_conda_packages(programs.list_kubernetes_packages(version))
-    names = (*gobuild.STATIC_POD_PROGRAMS, "kubelet", "kubectl")
-    rke2 = gobuild.build_go_module(gobuild.define_rke2_module(version)) / "rke2"
-    return {"rke2": rke2} | {name: kubernetes / name for name in names}
+    helm = conda.install_conda_packages(conda.HELM_PACKAGES) / "helm"
+    modules = (gobuild.COREDNS_MODULE, gobuild.ETCD_MODULE, gobuild.CONTROLLERS_MODULE)
+    return {"helm": helm} | gobuild.build_programs(modules)
 
 
 def _write_images(

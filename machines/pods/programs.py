@@ -1,4 +1,4 @@
-"""The prebuilt programs for real pods: Debian's container runtime, and Kubernetes and Helm."""
+"""The layer with Debian's container runtime, which real pods need."""
 
 from __future__ import annotations
 
@@ -10,13 +10,11 @@ from typing import TYPE_CHECKING, Final
 from machines import dirs
 from machines.commands import run_command
 from machines.console import progress_step
-from machines.errors import LabError
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 STATIC_BUSYBOX: Final = "usr/local/lib/machines-lab/busybox-static/bin/busybox"
-HELM_PACKAGES: Final = ("kubernetes-helm=3.19.0",)
 
 # RKE2 starts containerd itself. The static busybox conflicts with the image's, so it is unpacked.
 _INSTALL_SCRIPT: Final = """
@@ -40,7 +38,8 @@ def build_runtime_layer(image: Path) -> Path:
     Raises:
         LabError: apt failed. The message includes the end of its output.
     """
-    target = dirs.get_cache_dir() / f"layer-runtime-{_compute_key(image.name, _INSTALL_SCRIPT)}"
+    key = hashlib.sha256(repr((image.name, _INSTALL_SCRIPT)).encode()).hexdigest()[:16]
+    target = dirs.get_cache_dir() / f"layer-runtime-{key}"
     if target.is_dir():
         return target
     with dirs.build_atomically(target) as partial:
@@ -59,36 +58,3 @@ def build_runtime_layer(image: Path) -> Path:
             )
         shutil.rmtree(scratch)
     return target
-
-
-def list_kubernetes_packages(version: str) -> tuple[str, ...]:
-    """Return the conda packages with the Kubernetes programs of this version of RKE2."""
-    release = version.removeprefix("v").partition("+")[0]
-    return tuple(f"kubernetes-{part}={release}" for part in ("client", "node", "server"))
-
-
-def install_conda_packages(packages: tuple[str, ...]) -> Path:
-    """Install these conda-forge packages in the cache, and return the directory of their programs.
-
-    Raises:
-        LabError: micromamba is missing or failed.
-    """
-    target = dirs.get_cache_dir() / "conda" / _compute_key(*packages)
-    if not target.is_dir():
-        if shutil.which("micromamba") is None:
-            raise LabError("real pods need Kubernetes from conda-forge: put micromamba on PATH")
-        with dirs.build_atomically(target) as partial, progress_step(f"installing {packages[0]}"):
-            run_command(
-                [
-                    *("micromamba", "create", "--yes", "--quiet", "--no-deps", "--always-copy"),
-                    *("--override-channels", "--channel=conda-forge", f"--prefix={partial}"),
-                    *packages,
-                ],
-                timeout=900.0,
-            )
-    return target / "bin"
-
-
-def _compute_key(*recipe: str) -> str:
-    """Return a cache key that changes whenever the recipe does."""
-    return hashlib.sha256(repr(recipe).encode()).hexdigest()[:16]

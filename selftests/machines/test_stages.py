@@ -1,11 +1,12 @@
 """Tests of the choice of stages and faults for an acceptance run."""
 
 import re
+from contextlib import nullcontext
 
 import pytest
 
 from machines import __main__ as cli
-from machines import dirs
+from machines import dirs, releases
 from machines.errors import LabError
 from machines.faults import FAULTS
 from machines.stages import DEFAULT_FAULTS, Stage, resolve_selection
@@ -13,15 +14,31 @@ from machines.stages import DEFAULT_FAULTS, Stage, resolve_selection
 FAULT_NAMES = {fault.name for fault in FAULTS}
 
 
-def test_the_default_run_has_the_restore_real_pods_and_a_fault():
+def test_the_default_run_has_the_drills_the_workers_the_restore_real_pods_and_a_fault():
     assert DEFAULT_FAULTS <= FAULT_NAMES
-    assert resolve_selection([]) >= {Stage.RESTORE, Stage.PODS}
+    assert resolve_selection([]) >= {Stage.DRILLS, Stage.WORKERS, Stage.RESTORE, Stage.PODS}
     assert resolve_selection([]) & FAULT_NAMES
 
 
 def test_the_two_make_targets_together_run_every_stage_and_fault():
     values = re.findall(r"--fault (\S+)", (dirs.PROJECT_ROOT / "Makefile").read_text())
     assert resolve_selection([]) | resolve_selection(values) == {*Stage, *FAULT_NAMES}
+
+
+@pytest.mark.parametrize(
+    ("stage", "version"), [("drills", "v1.34.3+rke2r1"), ("upgrade", "v1.36.3+rke2r1")]
+)
+def test_only_the_upgrade_stage_needs_the_compiled_version(stage, version, monkeypatch):
+    versions = []
+    monkeypatch.setenv(releases.VERSION_VARIABLE, "")
+    monkeypatch.setattr(cli.lab, "lock_lab", nullcontext)
+    monkeypatch.setattr(
+        cli.acceptance,
+        "run_acceptance",
+        lambda **_: versions.append(releases.get_selected_version()),
+    )
+    cli.main(["acceptance", "--fault", stage])
+    assert versions == [version]
 
 
 def test_a_fault_or_a_stage_selects_only_itself():

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..containers import get_pod_uid
 from ..kubelet import ETCD_MOUNTED_FILES
-from ..paths import AGENT, DATA, ETCD, RELEASE, TLS, VERSION
+from ..paths import AGENT, DATA, ETCD, RELEASE, TLS
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -53,11 +53,10 @@ def build_manifest(pod: StaticPod) -> dict[str, Any]:
 
 
 def _build_command(pod: StaticPod) -> list[str]:
-    """Return the container's command. The prebuilt programs are told which version to report."""
+    """Return the container's command, in which kube-proxy uses iptables as it does in RKE2."""
     if pod.component == "etcd":
         return ["etcd", *pod.argv[1:]]
-    argv = [argument.replace("proxy-mode=nftables", "proxy-mode=iptables") for argument in pod.argv]
-    return [*argv, f"--version={VERSION}"]
+    return [argument.replace("proxy-mode=nftables", "proxy-mode=iptables") for argument in pod.argv]
 
 
 def _list_host_paths(component: str) -> list[Path]:

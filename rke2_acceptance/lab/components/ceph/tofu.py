@@ -94,13 +94,13 @@ def build_plan_document(world: World, variant: str = "") -> KubeObject:
     vm |= {"expressions": {name: {} for name in names}, "schema_version": 0}
     return {
         "format_version": "1.2",
-        "terraform_version": "1.10.6",
+        "terraform_version": "1.11.5",
         "variables": {"proxmox_password": {"value": password}, "vms": {"value": vms}},
         "planned_values": {"root_module": {}},
         "resource_drift": [drift],
         "resource_changes": changes,
         "output_changes": {"ansible_inventory": output | {"after_unknown": {GATEWAY_NAME: True}}},
-        "prior_state": {"format_version": "1.0", "terraform_version": "1.10.6", "values": {}},
+        "prior_state": {"format_version": "1.0", "terraform_version": "1.11.5", "values": {}},
         "configuration": {"root_module": {"module_calls": {"vm": {"module": {"resources": [vm]}}}}},
         "relevant_attributes": [{"resource": GATEWAY_RESOURCE, "attribute": ["ipv4_addresses"]}],
         "timestamp": "2026-08-30T02:10:00Z",

@@ -37,7 +37,9 @@ _HOST: Final = re.compile(
     r"(?:[/?,\\\"'`]|[:.;)]*+\Z)|(?:tcp[46]?|unix)\("
 )
 _CLOSING_CHARACTERS: Final = "\\\"'`:,;"
-_MORE_PASSWORD_WORDS: Final = re.compile(r"(?: {1,4}(?![^\s:]{0,32}://)[^\s@]{1,64}+){1,4}?(?=@)")
+_MORE_PASSWORD_WORDS: Final = re.compile(
+    r"(?:[ \t]{1,4}(?![^\s:]{0,32}://)[^\s@]{1,64}+){1,4}?(?=@)"
+)
 
 _PARSED_URL: Final = re.compile(
     rf"(?P<start>parse (?P<q>{QUOTE_PATTERN}|`)(?:{_SCHEME}:{_SLASHES})?+"
@@ -46,11 +48,14 @@ _PARSED_URL: Final = re.compile(
 )
 
 _WORD_WITH_AT_SIGN: Final = re.compile(r"(?<!\S)[^\s@]*+@\S*+")
-_DSN_USER_END: Final = re.compile(r"(?<=\w)(?<!mysql)(?<!mailto):(?=\S)")
+_DSN_USER_END: Final = re.compile(r"(?<![^\w$=])(?<!mailto):(?!(?<=mysql:)//)")
 _DSN_NETWORK: Final = re.compile(r"(?:tcp[46]?|unix)?\([\w./\[:-]")
-_DSN_HOST: Final = re.compile(r"(?!v\d)\w[\w.-]*+(?P<port>:\d)?|\[[0-9a-fA-F:.]++\]|/\w")
-_NOT_DSN_PASSWORD: Final = re.compile(r"\d{1,5}[,:]|:?/[\w.-]*+/|.*://")
-"""Matches the rest of a time, a list of SSH hops, a remote path or a URL."""
+_DSN_HOST: Final = re.compile(
+    r"(?!v\d[\d.]*+(?![a-z]))\w[\w.-]*+(?P<port>:\d)?|\[[0-9a-fA-F:.]++\]|/\w"
+)
+_NOT_DSN_PASSWORD: Final = re.compile(r"\d{1,5},|//|.*://")
+"""Matches the rest of a list of SSH hops, or of a URL."""
+_PATH_OR_TIME: Final = re.compile(r":?/[\w.-]*+/|\d\d:\d\d")
 _MAILBOX: Final = re.compile(r"(?:[A-Za-z][a-z]*+[._+:-]?)++")
 """Matches the start of an e-mail address, as in Kubernetes' user name `oidc:ada@example.com`."""
 _EARLIER_PASSWORD_WORDS: Final = re.compile(
@@ -113,7 +118,7 @@ def _find_password_end(login: re.Match[str], url_end: int) -> int:
     else:
         end = start + len(text[start:url_end].rstrip(_CLOSING_CHARACTERS))
     # No host has been seen so far, so the password may go on after a space.
-    is_open = text[url_end - 1] not in ":,;" and url_end > start
+    is_open = url_end > start and not text.endswith((":", '",', "',"), start, url_end)
     if is_open and (more := _MORE_PASSWORD_WORDS.match(text, url_end)):
         last_at_sign = _LAST_AT_SIGN.match(text, more.end(), _find_url_end(text, more.end()))
         return last_at_sign.end() - 1 if last_at_sign else end
@@ -166,5 +171,9 @@ def _is_dsn(password: str, location: str) -> bool:
     host = _DSN_HOST.match(location)
     if host is None or _NOT_DSN_PASSWORD.match(password):
         return False
+    if host["port"]:
+        return True
+    if _PATH_OR_TIME.match(password):
+        return False
     has_database = location.startswith("/", host.end()) or location.startswith("/")
-    return bool(host["port"]) or has_database or not _MAILBOX.fullmatch(password)
+    return has_database or not _MAILBOX.fullmatch(password)

@@ -65,12 +65,12 @@ bench: .venv/.bench ## compare round trips, time and memory with testinfra and A
 	@.ci/step 'benchmarks' .ci/bench
 
 docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and the API, and the inventory's schema, from the code
-	@.ci/step 'docs/runbook/gates.md' $(python) docs/gate_list.py
-	@.ci/step 'docs/roll-gates.md' $(python) docs/roll_gate_list.py
-	@.ci/step 'docs/development/api.md' $(python) docs/api_reference.py
-	@.ci/step 'docs/limits.md' $(python) docs/limit_list.py
-	@.ci/step 'docs/findings.md' $(python) docs/finding_list.py
-	@.ci/step 'docs/alerts.md' $(python) docs/alert_list.py
+	@.ci/step 'docs/runbook/gates.md' $(python) docs/scripts/gate_list.py
+	@.ci/step 'docs/roll-gates.md' $(python) docs/scripts/roll_gate_list.py
+	@.ci/step 'docs/development/api.md' $(python) docs/scripts/api_reference.py
+	@.ci/step 'docs/limits.md' $(python) docs/scripts/limit_list.py
+	@.ci/step 'docs/findings.md' $(python) docs/scripts/finding_list.py
+	@.ci/step 'docs/alerts.md' $(python) docs/scripts/alert_list.py
 	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.inventory.schema.json_schema
 
 lock: ## regenerate the lock files from pyproject.toml (UPGRADE=1 upgrades versions)

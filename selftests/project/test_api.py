@@ -7,7 +7,7 @@ from importlib import import_module
 
 import pytest
 
-from docs import api_reference
+from docs.scripts import api_reference
 from rke2_acceptance import api
 
 

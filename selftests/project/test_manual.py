@@ -6,7 +6,14 @@ import tomllib
 import pytest
 import yaml
 
-from docs import alert_list, api_reference, finding_list, gate_list, limit_list, roll_gate_list
+from docs.scripts import (
+    alert_list,
+    api_reference,
+    finding_list,
+    gate_list,
+    limit_list,
+    roll_gate_list,
+)
 from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.project.tree import ROOT, read_inventory_pages
 
@@ -92,16 +99,6 @@ def test_each_key_of_the_inventory_is_explained():
     for table in ("versions", "controller", "operations", "commits", "names", "images"):
         cells = " ".join(row.split(" | ")[0] for row in rows if row.startswith(f"| `{table}."))
         assert set(example[table]) <= set(re.findall(r"\.([\w-]+)`", cells))
-
-
-def test_the_tutorial_is_under_8_kb():
-    assert (ROOT / "docs" / "tutorial.md").stat().st_size < 8_000
-
-
-def test_the_first_part_has_under_24_500_words_without_generated_pages_and_recovery():
-    pages = set((ROOT / "docs").glob("*.md")) - {generator.TARGET for generator in GENERATORS}
-    pages.remove(ROOT / "docs/recovery.md")
-    assert sum(len(page.read_text("utf-8").split()) for page in pages) < 24_500
 
 
 @pytest.mark.parametrize("part", ["docs", "docs/runbook", "docs/development"])

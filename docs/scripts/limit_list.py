@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rke2_acceptance.inventory.limits import Limits
 
-TARGET = Path(__file__).with_name("limits.md")
+TARGET = Path(__file__).parents[1] / "limits.md"
 _PAGE_HEADER = """\
 # Limits
 

@@ -6,7 +6,7 @@ from rke2_acceptance.inventory.finding_catalog import list_codes, load_catalog
 from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.limits import Limits
 
-TARGET = Path(__file__).with_name("findings.md")
+TARGET = Path(__file__).parents[1] / "findings.md"
 _PAGE_HEADER = """\
 # Findings
 

@@ -7,7 +7,7 @@ from rke2_acceptance.procedure.repeatable import RepeatableStep
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import load_procedure
 
-TARGET = Path(__file__).with_name("roll-gates.md")
+TARGET = Path(__file__).parents[1] / "roll-gates.md"
 _PAGE_HEADER = """\
 # Gates of a roll
 

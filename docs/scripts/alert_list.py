@@ -6,7 +6,7 @@ import yaml
 
 from rke2_acceptance.inventory.health_checks import CHECKS
 
-TARGET = Path(__file__).with_name("alerts.md")
+TARGET = Path(__file__).parents[1] / "alerts.md"
 _PAGE_HEADER = """\
 # Common alerts and their checks
 

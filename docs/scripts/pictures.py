@@ -1,4 +1,4 @@
-"""Takes the screenshots in docs/images from runs on the lab: `python -m docs.pictures`.
+"""Takes the screenshots in docs/images from runs on the lab: `python -m docs.scripts.pictures`.
 
 It requires Chromium. Review the images before you commit them.
 """
@@ -13,8 +13,8 @@ from typing import Final
 
 from bench.browser import Browser, start_browser
 
-_ROOT: Final = Path(__file__).parents[1]
-_IMAGES: Final = Path(__file__).with_name("images")
+_ROOT: Final = Path(__file__).parents[2]
+_IMAGES: Final = Path(__file__).parents[1] / "images"
 _TUTORIAL_LAB: Final = ("--lab-inventory=load-balancer", "--scenario=health/old-certificates")
 _WIDTH: Final = 1240
 _MAX_HEIGHT: Final = 1100

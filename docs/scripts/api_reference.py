@@ -10,7 +10,7 @@ from pathlib import Path
 
 from rke2_acceptance import api
 
-TARGET = Path(__file__).parent / "development" / "api.md"
+TARGET = Path(__file__).parents[1] / "development" / "api.md"
 _PAGE_HEADER = """\
 # API reference
 

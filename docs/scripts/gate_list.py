@@ -13,7 +13,7 @@ from rke2_acceptance.gates import (
     select_procedure,
 )
 
-TARGET = Path(__file__).parent / "runbook" / "gates.md"
+TARGET = Path(__file__).parents[1] / "runbook" / "gates.md"
 _PAGE_HEADER = """\
 # The gates
 

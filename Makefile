@@ -3,13 +3,13 @@
 PYTHON ?=
 python := .venv/bin/python
 # More workers than cores pay off, because many selftests wait for the lab.
-selftests = $(python) -m pytest selftests -n 4 --dist=worksteal $(if $(JUNIT),--junitxml='$(JUNIT)')
+selftests = .ci/selftests selftests -n 4 --dist=worksteal $(if $(JUNIT),--junitxml='$(JUNIT)')
 
 # Keep bytecode files, or every process would recompile the suite and rewrite its assertions.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help rehearse check lint types test external thorough test-rest test-ci machines machines-full bench docs lock clean stale
+.PHONY: help rehearse check check-all lint types test external thorough test-rest test-ci machines machines-full bench docs lock clean stale
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
@@ -20,6 +20,10 @@ rehearse: .venv/.stamp ## run every gate and drill on the embedded lab, and writ
 # mypy uses only one core, so the selftests start beside it.
 check: .venv/.stamp ## run the linters, the type checker and the quick selftests
 	@$(MAKE) --no-print-directory --jobs=2 lint types test
+
+# The parts run in turn, because the machines lab and the benchmarks need the CPUs to themselves.
+check-all: ## as root on Linux: run everything, which takes hours; do this before a release
+	@$(MAKE) --no-print-directory --keep-going --jobs=1 rehearse check test-rest machines machines-full bench
 
 lint: .venv/.stamp ## check lint rules and formatting with ruff
 	@.ci/step 'ruff: rules' $(python) -m ruff check .
@@ -34,14 +38,14 @@ test: .venv/.stamp ## run the quick selftests, which need only Python
 thorough: .venv/.stamp ## run the long selftests: every drill scenario, and runs that are killed at every step
 	@.ci/step 'thorough selftests' $(selftests) -m 'thorough and not external'
 
-external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible, uv, promtool or systemd
+external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible, uv, promtool, systemd or actionlint
 	@.ci/step 'external selftests' $(selftests) -m external
 
 test-rest: .venv/.bench ## run the long and the external selftests in one session
 	@.ci/step 'long and external selftests' $(selftests) -m 'thorough or external'
 
-test-ci: .venv/.bench ## run the part of test-rest that fits into CI's time
-	@.ci/step 'a sample of the long and external selftests' $(selftests) -m '(thorough or external) and not extended'
+test-ci: .venv/.bench ## run test-rest without its heaviest cases, as CI does
+	@.ci/step 'long and external selftests, without the heaviest' $(selftests) -m '(thorough or external) and not extended'
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines

@@ -45,6 +45,7 @@ def test_a_command_in_a_sentence_gets_the_target_once(text, completed):
     assert add_target_options(text, ["--lab"]) == completed
 
 
+@pytest.mark.thorough
 def test_a_blank_line_from_find_is_not_a_file(tmp_path):
     scenario = tmp_path / "blank.yaml"
     scenario.write_text(

@@ -74,6 +74,7 @@ def test_each_kind_of_damage_is_detected_on_each_line(log, number):
     assert first_problem(log, *before, row, row, *after) == number + 1
 
 
+@pytest.mark.thorough
 @settings(deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(order=st.permutations(ROWS), junk=st.binary(max_size=300))
 def test_reordered_lines_and_junk_are_detected(log, order, junk):

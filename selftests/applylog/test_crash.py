@@ -63,6 +63,7 @@ def test_a_kill_at_any_system_call_leaves_a_log_that_verifies(tmp_path):
     assert fatal > 40
 
 
+@pytest.mark.thorough
 def test_a_kill_at_a_random_moment_leaves_a_log_that_verifies(tmp_path):
     for lines in random.Random(20261130).sample(range(1, 31), 4):
         pid, dots = start_writer(tmp_path, itertools.repeat(20_000))

@@ -92,7 +92,7 @@ def test_complete_apply_is_done_and_lists_its_gaps(applied):
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
 @pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
 def test_failing_gate_invalidates_only_its_dependents(applied, gate, verdict):

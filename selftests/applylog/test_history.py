@@ -131,6 +131,7 @@ def test_only_new_lines_are_read(ledger, decide, monkeypatch):
     assert len(read) == 1
 
 
+@pytest.mark.thorough
 def test_old_runs_are_dropped_except_for_open_drills(applied):
     for run in ("killed", *map(str, range(500))):
         applied.add(LineKind.RUN_START, run, nodes=NODES)

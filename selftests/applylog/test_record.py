@@ -44,6 +44,7 @@ fields = st.dictionaries(
 )
 
 
+@pytest.mark.thorough
 @given(fields)
 def test_a_line_is_read_as_it_was_written(given_fields):
     line = LogLine.from_previous(
@@ -69,6 +70,7 @@ def test_arbitrary_bytes_raise_record_error(raw):
         LogLine.decode(raw)
 
 
+@pytest.mark.thorough
 @given(st.data())
 def test_any_change_of_a_line_is_found(data):
     raw = bytearray(LINE.encode())

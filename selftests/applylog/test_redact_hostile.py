@@ -57,6 +57,7 @@ fragments = st.lists(
 ).map("".join)
 
 
+@pytest.mark.thorough
 @settings(deadline=None, max_examples=200)
 @given(fragments)
 @example("-----BEGIN RSA PRIVATE KEY-----    client-key-data: aHVudGVyMi1Db3JyZWN0LkhvcnNlOQ==")

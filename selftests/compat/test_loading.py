@@ -8,6 +8,9 @@ import pytest
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment
 
+pytestmark = pytest.mark.thorough
+
+
 ALWAYS_LOADED = {
     "rke2_acceptance.compat",
     "rke2_acceptance.compat.importer",
@@ -81,7 +84,6 @@ def test_starting_loads_only_the_hook(arguments):
     assert list_loaded_modules(*arguments) == ALWAYS_LOADED
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "commands",
     [
@@ -104,7 +106,6 @@ def test_a_single_old_name_is_enough(use):
     assert "rke2_acceptance.compat.aliases" in loaded
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "check",
     [

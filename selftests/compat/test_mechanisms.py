@@ -138,6 +138,7 @@ def test_every_old_module_and_name_resolves(package, modules, names):
             getattr(import_module(f"{package}.{module}"), name)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("table", ["methods", "attributes", "values"])
 def test_every_old_member_resolves(table):
     for owner, names in read_table(table).items():

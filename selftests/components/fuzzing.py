@@ -89,20 +89,20 @@ class ParserFuzzTests:
         with suppress(ParseError):
             self.samples[name][0](text)
 
-    @pytest.mark.sampled
+    @pytest.mark.thorough
     @quick
     @given(text=st.text(max_size=200) | st.lists(PIECES, max_size=40).map("".join))
     @example(text="600 x 99999999999999999999 regular file\n")
     def test_any_text(self, name, text):
         self._parse_or_reject(name, text)
 
-    @pytest.mark.sampled
+    @pytest.mark.thorough
     @quick
     @given(data=st.data())
     def test_a_damaged_answer(self, name, data):
         self._parse_or_reject(name, corrupt_text(data, self.samples[name][1]))
 
-    @pytest.mark.sampled
+    @pytest.mark.thorough
     @quick
     @given(data=st.data())
     def test_json_with_one_value_of_another_type(self, name, data):

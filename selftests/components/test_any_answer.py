@@ -156,7 +156,6 @@ REPLIES = st.builds(
 )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("gate", GATE_IDS, ids=lambda gate: gate.id)
 @settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())

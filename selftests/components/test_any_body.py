@@ -22,7 +22,7 @@ def get_worker_for(gate):
     return WORKERS[0] if gate.scope is GateScope.WORKER else ""
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @each_gate
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())

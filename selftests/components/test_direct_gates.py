@@ -120,6 +120,7 @@ def test_a_missing_namespace_fails_with_advice(world):
     run_gate(world, "G.8").expect("FAIL", "no namespaces/platform", "CreateNamespace=true")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "message"),
     [

@@ -40,6 +40,7 @@ def test_an_external_address_is_validated_like_an_internal_one(external):
         detection.read_addresses(build_node([], external))
 
 
+@pytest.mark.thorough
 def test_a_node_with_only_an_external_address_matches_its_inventory(tmp_path):
     status = {"addresses": [{"type": "ExternalIP", "address": "198.51.100.10"}]}
     change = merge("Node", {"status": status}, name="solo")

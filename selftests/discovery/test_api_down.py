@@ -38,6 +38,7 @@ def run_checks(directory, checks, *changes):
     return lab.run_all(checks, *changes, example="load-balancer", adapt=keep_only_login_server)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("code", CAUSES)
 def test_the_first_card_names_why_the_api_is_down(code, tmp_path):
     text, changes = CAUSES[code]
@@ -56,6 +57,7 @@ def test_a_mere_risk_is_not_blamed(tmp_path):
     assert "no expired certificate, full disk" in results["H35"].text
 
 
+@pytest.mark.thorough
 def test_one_healthy_server_neither_passes_nor_fails_for_the_cluster(tmp_path):
     results = run_checks(tmp_path, ["H7", "H9", "H10", "H12", "H14", "H16", "H35"])
     assert {result.verdict for result in results.values()} == {"UNKNOWN"}

@@ -6,6 +6,9 @@ import pytest
 
 from selftests.health.harness import HealthLab, delete, fault, merge
 
+pytestmark = pytest.mark.thorough
+
+
 ETCD_ROLE = "node-role.kubernetes.io/etcd"
 
 

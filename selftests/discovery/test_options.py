@@ -17,7 +17,7 @@ REFUSALS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("line", REFUSALS, ids=list(REFUSALS.values()))
 def test_the_run_is_refused_before_it_connects(line, tmp_path):
     config, existing = tmp_path / "config", tmp_path / "existing.yaml"

@@ -48,6 +48,7 @@ def list_warnings(lab, **options):
     return context.facts.get(WARNINGS, [])
 
 
+@pytest.mark.thorough
 def test_a_provisioned_cluster_stops_only_an_unaccepted_upgrade(tmp_path):
     with serve_upgrade(tmp_path, PROVISIONED) as lab:
         failures = lab.run_step("before", gates=GATES).failures
@@ -61,6 +62,7 @@ def test_a_provisioned_cluster_stops_only_an_unaccepted_upgrade(tmp_path):
         assert lab.run_step("before", gates=GATES[:1]).verdicts == {}
 
 
+@pytest.mark.thorough
 def test_an_imported_cluster_only_warns_until_rancher_owns_its_plans(tmp_path):
     with serve_upgrade(tmp_path, IMPORTED) as lab:
         lab.apply(fault("plans-of-earlier-roll"))
@@ -76,6 +78,7 @@ def test_a_cluster_without_rancher_passes_only_if_that_can_be_seen(tmp_path):
         assert lab.run_step("before", gates=GATES[:1]).verdicts == {"before.rancher": "UNKNOWN"}
 
 
+@pytest.mark.thorough
 def test_a_generated_setting_is_to_be_corrected_in_rancher(tmp_path):
     def write_profile(world):
         world.hosts["solo"].files.add_file(CONFIG_PATH, b'{"profile": "cis-1.6"}')
@@ -86,6 +89,7 @@ def test_a_generated_setting_is_to_be_corrected_in_rancher(tmp_path):
     assert "in the cluster's configuration in Rancher" in failures["before.configuration"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("parts", "change", "levels"),
     [

@@ -2,6 +2,8 @@
 
 from contextlib import contextmanager
 
+import pytest
+
 from rke2_acceptance.lab.model.phase import Phase
 from selftests.advice.following import follow_after_drill
 from selftests.drills.outliving import Outliving
@@ -19,6 +21,8 @@ SELECTED = {
     "W-1": "--gate=W-1",
     "W-2": "--gate=W-2",
 }
+FIRST_STEPS = [pytest.param(1, marks=pytest.mark.extended), 2]
+"""Where a test begins that kills a drill at every second step. CI kills it at the even ones."""
 
 
 @contextmanager

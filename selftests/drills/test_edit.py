@@ -129,6 +129,7 @@ def test_a_failed_revert_is_inconclusive():
         EDIT.revert(Cluster(data={"region": "gra\n"}, patch_status=409).context)
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=30), st.text(min_size=1, max_size=10))
 def test_the_edit_can_be_reconstructed_from_the_log(value, entry):
     edit = ConfigMapEdit.from_config_map(config_map({entry: value}))

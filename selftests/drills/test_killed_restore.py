@@ -33,6 +33,12 @@ def lines(steps, state):
     return [f"{step}: {state}: {host}" for step, host in steps]
 
 
+def extended_except(cases, *kept):
+    """Return the cases as parameters, of which CI runs only the kept ones."""
+    assert set(kept) <= set(cases)
+    return [pytest.param(at, marks=() if at in kept else pytest.mark.extended) for at in cases]
+
+
 @pytest.fixture
 def lab_runners(tmp_path):
     with lab_and_runners(tmp_path, undo_outage=60) as (lab, runners):
@@ -92,7 +98,7 @@ def test_steps_are_in_order_and_timers_that_fire_after_the_reset_are_harmless(la
     assert_recovered(lab)
 
 
-@pytest.mark.parametrize("at", [*lines(BEFORE_RESET, "done"), LAST])
+@pytest.mark.parametrize("at", extended_except([*lines(BEFORE_RESET, "done"), LAST], SEALED, LAST))
 def test_after_sigkill_the_servers_come_back_by_themselves(lab_runners, at):
     lab, runners = lab_runners
     assert drill(runners, Kill("F6-3", at)).status == -9
@@ -101,7 +107,9 @@ def test_after_sigkill_the_servers_come_back_by_themselves(lab_runners, at):
     runners.follows_advice = FOLLOW_ALL or at in {SEALED, LAST}
 
 
-@pytest.mark.parametrize("at", lines(BEFORE_RESET, "sending"))
+@pytest.mark.parametrize(
+    "at", extended_except(lines(BEFORE_RESET, "sending"), f"seal the old database: sending: {CP03}")
+)
 def test_without_the_bastion_the_servers_come_back_by_themselves(lab_runners, at):
     lab, runners = lab_runners
     pause_at(lab, runners, at)

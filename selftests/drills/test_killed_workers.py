@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from rke2_acceptance.lab.model.phase import Phase
-from selftests.drills.killed import drill, kinds, lab_and_runners
+from selftests.drills.killed import FIRST_STEPS, drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
@@ -24,9 +24,8 @@ def cordon(world, name, *, wanted):
     world.objects.merge("Node", "", name, {"spec": {"unschedulable": wanted or None}})
 
 
-@pytest.mark.parametrize("first", [1, 2])
+@pytest.mark.parametrize("first", FIRST_STEPS)
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
-@pytest.mark.extended
 def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(tmp_path, gate, first):
     with workers(tmp_path) as (lab, runners):
         killed = ""

@@ -145,6 +145,7 @@ def test_no_samples_measure_nothing():
         check_api_availability(nothing, after(), LIMITS, fault_time=0.0)
 
 
+@pytest.mark.thorough
 @given(series, series, series, st.randoms())
 def test_the_order_of_the_samples_does_not_matter(new, reused, control, random):
     samples = [
@@ -157,6 +158,7 @@ def test_the_order_of_the_samples_does_not_matter(new, reused, control, random):
     assert compute_availability(shuffled, STEP) == compute_availability(samples, STEP)
 
 
+@pytest.mark.thorough
 @given(series, series, series)
 def test_the_totals_are_consistent(new, reused, control):
     size = min(len(new), len(reused), len(control))
@@ -187,6 +189,7 @@ def test_the_totals_are_consistent(new, reused, control):
     json.dumps(availability.to_log_fields(), allow_nan=False)
 
 
+@pytest.mark.thorough
 @given(
     begin=st.floats(0.3, 5),
     length=st.floats(0.25, 10),

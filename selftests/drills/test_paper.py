@@ -1,5 +1,6 @@
 """Tests of the planning client, the dry-run context and placeholders."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -171,6 +172,7 @@ def test_placeholders_are_shown_for_names_and_addresses():
     assert render_placeholders(text) == "<vip-owner> <vip-owner>:2379 <run>-1 @<epoch>"
 
 
+@pytest.mark.thorough
 @given(st.text())
 def test_other_text_is_shown_as_it_is(text):
     if "xx-" not in text and "240.0.0." not in text and "9" * 12 not in text:

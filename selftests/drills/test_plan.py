@@ -120,6 +120,7 @@ WAIT = [
 ]
 
 
+@pytest.mark.thorough
 def test_no_peer_moves_its_database_before_the_copy_is_verified_again(tmp_path):
     """The snapshots are in the directory that is moved, so the off-node copy must be intact.
 

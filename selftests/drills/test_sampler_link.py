@@ -40,6 +40,7 @@ def test_a_link_that_comes_back_is_used_again(stage):
     assert measured.connections == 2
 
 
+@pytest.mark.thorough
 def test_a_frozen_link_is_blind_and_no_outage(stage):
     relay = stage.site.behind_relay(Relay(stage.site.bastion.port))
     link = stage.link()

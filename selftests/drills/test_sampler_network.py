@@ -178,6 +178,7 @@ def test_a_server_without_tls_is_an_outage(stage):
     raw.stop()
 
 
+@pytest.mark.thorough
 def test_a_stuck_connection_delays_nobody_else(stage):
     """The new connection hangs at once, the kept one at its next request."""
     stuck = RawServer([silent]).start()

@@ -74,6 +74,7 @@ def test_bars_stand_where_the_samples_do():
     assert bars(svg, "up") == [(76, 80), (76 + 160, 640)] * 2 + [(76, 800)]
 
 
+@pytest.mark.thorough
 def test_no_outage_is_too_short_to_be_seen():
     assert (
         bars(render_timeline_svg(series(14400, lambda slot: slot == 7777)), "down")
@@ -97,6 +98,7 @@ def test_the_svg_has_no_external_references():
     assert "prefers-color-scheme:dark" in svg
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=80), st.text(max_size=80), st.floats(-10, 1000), st.integers(0, 50))
 def test_arbitrary_text_is_escaped(title, name, at, slots):
     svg = render_timeline_svg(

@@ -26,6 +26,7 @@ faults:
 """
 
 
+@pytest.mark.thorough
 def test_the_plan_of_the_whole_runbook(tmp_path):
     scenario = tmp_path / "limits.yaml"
     scenario.write_text(PLAN_LIMITS)

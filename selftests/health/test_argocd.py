@@ -44,7 +44,7 @@ def test_a_healthy_cluster_passes_and_records_its_values(lab):
     assert result.value("application_status_age") < 60
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("title", "levels", "cause"),
     [
@@ -91,7 +91,7 @@ def test_a_deployment_in_progress_is_no_finding(lab, change):
     assert h27(lab, change(), limits={"argocd_sync": 120}).findings == []
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "kind", "level"),
     [
@@ -126,6 +126,7 @@ def test_each_problem_gives_one_finding(lab, change, kind, level):
     assert h27(lab, change).levels == {f"H27.{kind} argocd/root": level}
 
 
+@pytest.mark.thorough
 def test_a_stopped_controller_is_one_cause_whatever_the_status_says(lab):
     old = timestamp(minutes=20)
     result = h27(
@@ -136,12 +137,14 @@ def test_a_stopped_controller_is_one_cause_whatever_the_status_says(lab):
     assert h27(lab, shop(reconciledAt=old), limits={"argocd_status_age": 3600}).findings == []
 
 
+@pytest.mark.thorough
 def test_a_rollout_without_a_timestamp_is_timed_by_earlier_runs(lab):
     progressing = shop(health={"status": "Progressing"})
     assert h27(lab, progressing, ago=timedelta(minutes=20)).findings == []
     assert h27(lab, progressing).codes == {"H27.unhealthy"}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("revision", "codes"), [("a", {"H27.out-of-sync"}), ("b", set())])
 def test_syncs_that_never_correct_the_same_commit_are_a_finding(lab, revision, codes):
     def just_synced(commit):
@@ -153,6 +156,7 @@ def test_syncs_that_never_correct_the_same_commit_are_a_finding(lab, revision, c
     assert h27(lab, just_synced(revision), limits=limits).codes == codes
 
 
+@pytest.mark.thorough
 def test_a_tenant_does_not_fail_the_platform_but_the_root_application_does(lab):
     degraded, platform = {"status": "Degraded"}, {"platform_namespaces": ("argocd",)}
     result = h27(lab, shop(health=degraded), **platform)
@@ -170,6 +174,7 @@ def test_an_unreadable_application_does_not_hide_the_others(lab):
     assert result.levels == {"H27.unknown argocd": "UNKNOWN", "H27.unhealthy argocd/root": "FAIL"}
 
 
+@pytest.mark.thorough
 def test_a_cluster_without_argo_cd_only_warns_unless_it_had_it_before(lab):
     assert h27(lab, phase="e").levels == {"H27.not-installed argocd": "WARN"}
     h27(lab)

@@ -48,6 +48,7 @@ def verify_backup(lab, *changes, file=None):
     return lab._run({"backup": test}, changes)["backup"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("changes", [[], NO_HASHES], ids=["recorded hash", "the servers' token"])
 def test_health_compares_the_saved_token(lab, tmp_path, changes):
     assert not lab.run("H6", *changes).findings
@@ -76,6 +77,7 @@ def test_a_saved_file_that_is_no_token_fails(lab, tmp_path):
     assert (result.verdict, result.codes) == ("FAIL", {"H6.unrestorable"})
 
 
+@pytest.mark.thorough
 def test_health_looks_inside_an_archive(lab):
     listed = merge(
         "ETCDSnapshotFile",
@@ -106,6 +108,7 @@ def test_real_gzip_verifies_an_archive(tmp_path, content):
     assert files.is_archive_intact("server", str(path)) is (content == ARCHIVE)
 
 
+@pytest.mark.thorough
 def test_losses_are_read_page_by_page(lab, monkeypatch):
     monkeypatch.setattr(losses, "_KEYS_PER_PAGE", 90)
     result = verify_backup(
@@ -131,6 +134,7 @@ def test_a_failed_download_does_not_blame_the_snapshot(lab):
     assert "CANARY" not in result.text
 
 
+@pytest.mark.thorough
 def test_without_the_api_the_ca_identifies_the_cluster(lab, tmp_path):
     api_down = [reply(f"rke-cp0{number}", "kubectl", rc=1) for number in "123"]
     result = verify_backup(lab, *api_down)

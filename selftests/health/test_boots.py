@@ -25,7 +25,7 @@ def count_restarts(lab, boot_id, count, end=LOST, *, hours_ago=0, ended="now-5m"
     return lab.run("H17", node, web, ago=timedelta(hours=hours_ago)).value("container_restarts")
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("boot_id", "count", "end", "started", "expected"),
     [
@@ -78,7 +78,6 @@ def test_only_the_nodes_that_passed_a_reboot_roll_count_as_rebooted(kind, expect
     assert list(list_planned_reboots(RollHistory({roll.id: logged}))) == expected
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("node", "count", "expected"), [("rke-cp01", 1, 0), ("rke-cp01", 3, 2), ("rke-cp02", 1, 1)]
 )

@@ -60,6 +60,7 @@ def test_cas_with_serial_number_zero_are_judged_by_their_dates(lab):
     assert lab.run("H3", valid, expiring).levels == {f"H3.expiry {SERVER}": "FAIL"}
 
 
+@pytest.mark.thorough
 def test_an_old_release_gets_a_full_answer(lab):
     result = lab.run(
         "H1",
@@ -77,6 +78,7 @@ def test_an_old_release_gets_a_full_answer(lab):
     }
 
 
+@pytest.mark.thorough
 def test_probe_certificates_have_their_own_repair(lab):
     result = lab.run(
         "H1",
@@ -92,11 +94,13 @@ def test_probe_certificates_have_their_own_repair(lab):
     assert "systemctl restart" not in result.text
 
 
+@pytest.mark.thorough
 def test_a_serving_certificate_from_rke2_is_renewed_by_a_restart(lab):
     result = lab.run("H1", OLD_RELEASE, write(SCHEDULER, build_pem(5, "CN=kube-scheduler")))
     assert result.levels == {f"H1.expiry {SERVER}": "FAIL"}
 
 
+@pytest.mark.thorough
 def test_a_damaged_probe_certificate_is_unknown_and_hides_nothing(lab):
     result = lab.run("H1", write(SCHEDULER, "x"), fault("certificates-end", node=SERVER, days=5))
     assert result.codes == {"H1.unknown", "H1.expiry"}

@@ -53,7 +53,7 @@ def test_a_healthy_cluster_passes_and_records_its_values(lab):
     assert result.value("pod_network_unreachable_nodes") == 0
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("title", "failure", "cause"),
     [
@@ -79,7 +79,6 @@ def test_real_reports(lab, title, failure, cause):
     assert cause in result.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("change", "finding", "level"),
     [
@@ -106,15 +105,18 @@ def test_each_problem_gives_one_finding(lab, change, finding, level):
     assert h25(lab, change).levels == {finding: level}
 
 
+@pytest.mark.thorough
 def test_a_call_that_hangs_once_is_retried(lab):
     assert h25(lab, reply(BASTION, "cilium status", rc=124, times=1)).verdict == "PASS"
 
 
+@pytest.mark.thorough
 def test_an_agent_that_is_starting_is_no_finding(lab):
     assert h25(lab, agent_not_ready(minutes=2)).findings == []
     assert h26(lab, agent_not_ready(minutes=2)).findings == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("minutes", "reason"), [(20, "PodInitializing"), (1, "CrashLoopBackOff"), (1, "ErrImagePull")]
 )
@@ -126,12 +128,14 @@ def test_an_agent_that_does_not_start_is_one_cause(lab, minutes, reason):
         assert f"node {WORKER}" in finding.symptom_of
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("node", ["rke-cp01", WORKER])
 def test_a_broken_tunnel_is_reported_for_the_node_that_is_cut_off(lab, node):
     result = h25(lab, fault("tunnel-blocked", node=node))
     assert result.levels == {f"H25.pod-network {node}": "FAIL"}
 
 
+@pytest.mark.thorough
 def test_a_failed_probe_from_before_the_agent_was_ready_is_no_finding(lab):
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": timestamp(seconds=0)}
     # Any agent may be the one that probes, the worker's own included, so all are restarted.
@@ -140,11 +144,13 @@ def test_a_failed_probe_from_before_the_agent_was_ready_is_no_finding(lab):
     assert h25(lab, fault("tunnel-blocked", node=WORKER), restarted).findings == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("used", "codes"), [(203, set()), (204, {"H25.addresses"})])
 def test_pod_addresses(lab, used, codes):
     assert h25(lab, real_status("well", "IPv4: 5/", f"IPv4: {used}/")).codes == codes
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("others", "codes"), [(52_426, set()), (52_427, {"H25.identities"})])
 def test_identities(lab, others, codes):
     page = json.dumps({"items": [{}], "metadata": {"remainingItemCount": others}})
@@ -152,7 +158,7 @@ def test_identities(lab, others, codes):
     assert h25(lab, change).codes == codes
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "subject"),
     [
@@ -167,6 +173,7 @@ def test_waivers_written_for_release_0_2_still_match(lab, change, subject):
     assert (result.verdict, [finding.waived for finding in result.findings]) == ("PASS", [True])
 
 
+@pytest.mark.thorough
 def test_lost_events_are_counted_by_their_growth_under_the_name_of_the_pod(lab):
     def lost(count):
         return real_status("well", '"cpus": 4', f'"cpus": 4, "lost": {count}')

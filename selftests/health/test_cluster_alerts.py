@@ -145,14 +145,14 @@ def test_every_alert_with_a_finding_has_a_case_and_a_known_code():
     assert all(code in find_check(code.partition(".")[0]).codes for code in FINDINGS.values())
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("alert", CASES)
 def test_the_alert_is_detected_from_one_reading(lab, alert):
     code = FINDINGS[alert]
     assert lab.run(code.partition(".")[0], *CASES[alert]).codes == {code}
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("alert", COUNTER_CASES)
 def test_the_alert_is_detected_from_a_daily_counter(lab, alert):
     check = FINDINGS[alert].partition(".")[0]

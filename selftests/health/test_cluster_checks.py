@@ -40,6 +40,7 @@ def find_all(lab, *changes, **options):
     return [finding for result in results for finding in result.findings]
 
 
+@pytest.mark.thorough
 def test_a_healthy_cluster_has_no_findings_and_every_check_records_a_value(lab):
     results = lab.run_all(CHECKS).values()
     assert [(r.findings, bool(r.measurements)) for r in results] == [([], True)] * len(CHECKS)
@@ -81,6 +82,7 @@ def mark_pods_not_ready(world):
         )
 
 
+@pytest.mark.thorough
 def test_a_dead_node_is_one_problem_and_its_kubelet_is_not_queried(lab):
     changes = fault("node-not-ready", node=WORKER), CRASH_LOOP, mark_pods_not_ready
     (problem,) = group_by_cause(find_all(lab, *changes, platform_namespaces=()))
@@ -105,12 +107,14 @@ def test_coredns_is_one_problem(lab, change):
     assert problem.findings[0].code == "H31.no-endpoint"
 
 
+@pytest.mark.thorough
 def test_a_tenant_gives_one_warning_that_does_not_notify(lab):
     changes = CRASH_LOOP, controller("Deployment", availableReplicas=0)
     (problem,) = group_by_cause(find_all(lab, *changes, platform_namespaces=("argocd",)))
     assert {(finding.level, finding.notify) for finding in problem.findings} == {("WARN", False)}
 
 
+@pytest.mark.thorough
 def test_a_waiver_for_a_pod_also_covers_its_controller(lab):
     waivers = (Waiver("H17", "shop/web-*", "Ada", date.max),)
     findings = find_all(
@@ -134,12 +138,14 @@ def restarts(count):
     return pod("shop/web", container("app", count), container("proxy", 60), metadata={"uid": "u"})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("count", "level"), [(2, "WARN"), (25, "FAIL")])
 def test_restarts_are_counted_for_each_container(lab, count, level):
     assert lab.run("H17", restarts(0), ago=DAY).codes == set()
     assert lab.run("H17", restarts(count)).levels == {"H17.restarts shop/web": level}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("before", "most"), [(60, 0), (55, 5)])
 def test_the_restart_counters_of_release_0_2_are_continued(lab, before, most):
     read_at = datetime.now(UTC) - timedelta(hours=1)
@@ -148,6 +154,7 @@ def test_the_restart_counters_of_release_0_2_are_continued(lab, before, most):
     assert [lab.run("H17", restarts(7)).value("container_restarts") for _ in range(2)] == [most] * 2
 
 
+@pytest.mark.thorough
 def test_a_recreated_mirror_pod_keeps_its_count(lab):
     def mirror(uid):
         return pod(
@@ -161,6 +168,7 @@ def test_a_recreated_mirror_pod_keeps_its_count(lab):
     assert lab.run("H17", mirror("b")).codes == set()
 
 
+@pytest.mark.thorough
 def test_kernel_oom_kills_are_reported_when_their_counter_grows(lab):
     assert lab.run("H14", reply(WORKER, "oom_kill", "oom_kill 4\n"), ago=DAY).codes == set()
     result = lab.run("H14", reply(WORKER, "oom_kill", "oom_kill 6\n"))
@@ -181,6 +189,7 @@ def test_any_text_is_a_quantity_or_a_value_error(text):
         assert isinstance(parse_quantity(text), float)
 
 
+@pytest.mark.thorough
 def test_a_busy_cluster_has_only_the_warnings_that_it_should_have(lab):
     results = lab.run_all(["H5", "H6", *CHECKS], SCENARIOS / "health/busy-cluster.yaml")
     findings = [finding for result in results.values() for finding in result.findings]

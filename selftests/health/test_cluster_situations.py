@@ -207,7 +207,7 @@ CASES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", CASES)
 def test_situation(lab, name):
     check, expected, *changes = CASES[name]

@@ -12,6 +12,7 @@ def drop_in(text):
     return fault("config-drop-in", node=SERVER, text=text)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("text", "phrase"),
     [("tls-sans: [a]", "did you mean `tls-san`?"), ("a: b\n c: d", "not valid YAML at line 2")],

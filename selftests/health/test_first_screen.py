@@ -62,6 +62,7 @@ def test_a_failed_command_is_advised_in_full_unless_it_prints_secrets(secret):
     assert (hint == f"on a: {request.command}") is not secret
 
 
+@pytest.mark.thorough
 def test_a_restart_is_not_advised_again_after_it_did_not_help(lab):
     expiring = fault("certificates-end", node=SERVER, days=5)
     assert "A restart renews it" in lab.run("H1", expiring, ago=30 * DAY).text

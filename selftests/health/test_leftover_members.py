@@ -2,9 +2,13 @@
 
 from dataclasses import replace
 
+import pytest
+
 from rke2_acceptance.lab.components.etcd.etcd import EtcdMember
 from selftests.health.harness import fault
 from selftests.health.node_changes import SERVER
+
+pytestmark = pytest.mark.thorough
 
 
 def assert_one_removable_member(lab, change):

@@ -32,20 +32,24 @@ def observe(lab, read, *changes):
     return values[0]
 
 
+@pytest.mark.thorough
 def test_a_cluster_with_ipv6_first_is_healthy(lab):
     assert list_findings(lab.run_all([*ETCD_CHECKS, "H29"], *IPV6_FIRST, batch=True)) == []
 
 
+@pytest.mark.thorough
 def test_lost_quorum_names_only_the_stopped_members_with_ipv6_first(lab):
     result = lab.run("H10", *IPV6_FIRST_IN_FILES, fault("etcd-quorum-lost"))
     assert "lost its quorum: it is not running on rke-cp02, rke-cp03" in result.text
 
 
+@pytest.mark.thorough
 def test_advice_names_the_address_of_etcd(lab):
     result = lab.run("H7", *IPV6_FIRST, fault("etcd-alarm"))
     assert "--endpoints='https://[::1]:2379' alarm disarm" in result.text
 
 
+@pytest.mark.thorough
 def test_refused_probes_are_not_lost_quorum_while_the_api_writes(lab):
     no_etcdctl = reply("*", "etcdctl", stderr="Error: context deadline exceeded\n", rc=1)
     result = lab.run("H10", no_etcdctl, reply("*", ":2381/", rc=7))
@@ -53,6 +57,7 @@ def test_refused_probes_are_not_lost_quorum_while_the_api_writes(lab):
     assert "still writes" in result.text
 
 
+@pytest.mark.thorough
 def test_the_supervisor_is_asked_at_its_bind_address(lab):
     refused = reply(
         SERVER,
@@ -72,7 +77,6 @@ def test_the_kubelet_is_asked_at_its_bind_address(lab):
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("setting", "port", "expected"),
     [

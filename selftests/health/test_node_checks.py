@@ -28,6 +28,9 @@ from selftests.health.node_changes import (
     write,
 )
 
+pytestmark = pytest.mark.thorough
+
+
 CHECKS = [f"H{number}" for number in (*range(1, 14), 15, 24, 29, 40, 41, 42)]
 DATA = "/var/lib/rancher/rke2"
 TOKEN = "etcd.rke2.cattle.io/snapshot-token-hash"
@@ -235,7 +238,6 @@ CASES = {
 }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("case", CASES)
 def test_finding(lab, case):
     code, level, *changes = CASES[case]
@@ -258,14 +260,12 @@ def test_no_command_is_run_after_the_batch(lab):
     assert on_nodes <= lab.batched
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("change", [fault("bastion-down"), reply("*", "", "<html>\n")])
 def test_no_check_passes_without_usable_output(lab, change):
     results = lab.run_all(CHECKS, change)
     assert [check for check, result in results.items() if result.verdict == "PASS"] == []
 
 
-@pytest.mark.thorough
 def test_rke2_is_found_under_another_prefix_and_data_directory(lab):
     def relocate(world):
         files = world.hosts[SERVER].files
@@ -293,7 +293,6 @@ def test_a_failed_snapshot_shows_its_error(lab):
     assert (result.verdict, "failed: no rename" in result.text) == ("FAIL", True)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "cause"),
     [(fault("etcd-alarm"), ETCD_NOSPACE_CAUSE), (fault("etcd-quorum-lost"), ETCD_QUORUM_CAUSE)],
@@ -334,7 +333,6 @@ def test_defragmenting_is_not_advised_while_a_member_is_down(lab):
     assert ("H7.nospace" in result.codes, " defrag" in result.text) == (True, False)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("before", "after", "verdict"),
     [

@@ -100,7 +100,7 @@ BROKEN = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("case", BROKEN)
 def test_a_problem_of_an_example_is_found(lab, case):
     example, expected, *changes = BROKEN[case]
@@ -112,6 +112,7 @@ def test_a_recent_upload_counts_as_a_copy(lab):
     assert lab.run("H6", upload(hours=1), USES_S3, example="single-server").findings == []
 
 
+@pytest.mark.thorough
 def test_a_stopped_etcd_only_server_is_one_problem(lab):
     stopped = fault("server-stopped", node="etcd-1")
     results = lab.run_all(["H8", "H10", "H13"], stopped, example="split-roles")
@@ -147,6 +148,7 @@ def test_the_second_cilium_operator_may_wait_on_a_single_node(lab):
     assert lab.run("H17", spare, example=played).codes == {"H17.not-ready"}
 
 
+@pytest.mark.thorough
 def test_advice_has_the_nodes_own_paths_and_no_sudo_for_root(lab):
     as_root = lab.run("H5", *without_snapshots("solo", "now-7d"), example="single-server").text
     assert "on solo: /usr/bin/rke2 etcd-snapshot save\n" in f"{as_root}\n"
@@ -177,6 +179,7 @@ def test_ceph_and_argo_cd_need_no_tables(lab):
     assert {row.code for row in list_findings(results)} == {"H20.driver", "H27.not-installed"}
 
 
+@pytest.mark.thorough
 def test_removing_a_part_reports_the_open_failure_of_its_portion_once(lab):
     def remove(cluster):
         return replace(cluster, parts=cluster.parts - {Part.KEEPALIVED})

@@ -75,12 +75,14 @@ def test_an_api_server_that_hangs_fails(lab):
     assert result.levels == {f"H35.not-ready {SERVER}": "FAIL"}
 
 
+@pytest.mark.thorough
 def test_a_frozen_containerd_explains_a_node_that_is_not_ready(lab):
     not_ready = fault("node-not-ready", node=WORKER)
     (problem,) = find_problems(lab, ["H13", "H16"], FROZEN_RUNTIME, not_ready)
     assert problem.main.id == f"H13.runtime {WORKER}"
 
 
+@pytest.mark.thorough
 def test_another_container_runtime_is_left_out(lab):
     setting = configure("container-runtime-endpoint: unix:///run/crio/crio.sock\n", WORKER)
     assert lab.run("H13", FROZEN_RUNTIME, setting).findings == []
@@ -113,7 +115,6 @@ def blocked_deployment(reason):
     return controller("Deployment", availableReplicas=0, **failure)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("changes", "levels"),
     [

@@ -25,6 +25,7 @@ def test_a_pod_that_was_evicted_days_ago_is_no_finding(lab):
     assert lab.run("H34", evicted_pod("now-3d")).codes == set()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("subresource", "codes"), [("/readyz", set()), ("log", {"H35.errors"})])
 def test_the_probes_of_a_starting_api_server_are_no_errors(lab, subresource, codes):
     def metrics(errors, others):

@@ -30,6 +30,7 @@ def api_server(good, bad, started):
     return reply("rke-cp02", "6443/metrics", "\n".join(lines))
 
 
+@pytest.mark.thorough
 def test_pod_updates_beyond_the_largest_bucket_warn_only_if_they_may_exceed_the_limit(lab):
     lab.run("H34", kubelet(""), ago=EARLIER)
     # Two of these 177 updates took over 10 s, but all of them together took less than 60 s.
@@ -41,6 +42,7 @@ def test_pod_updates_beyond_the_largest_bucket_warn_only_if_they_may_exceed_the_
     assert "1.1 % of the kubelet's pod starts and updates took over 10 s, beyond" in finding
 
 
+@pytest.mark.thorough
 def test_a_threshold_between_two_buckets_names_the_one_that_was_counted(lab):
     result = lab.run("H9", node_changes.metrics(fsyncs=(500, 10_000)))
     assert "longer than 0.5 s (counted from the bucket of 1.024 s)" in result.findings[0]
@@ -52,7 +54,7 @@ def test_a_threshold_above_all_buckets_does_not_pass_every_latency(lab):
     assert "longer than 1.024 s, beyond which the histogram cannot tell" in finding
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("good", "bad", "started", "share"),
     [
@@ -72,6 +74,7 @@ def test_a_share_of_errors_covers_one_process_and_needs_enough_requests(
     assert [finding.observed[:6] for finding in findings] == ([share] if share else [])
 
 
+@pytest.mark.thorough
 def test_evictions_after_a_restart_count_even_if_the_counter_has_not_fallen(lab):
     evictions = 'kubelet_evictions{eviction_signal="memory.available"} 2'
     lab.run("H34", kubelet(evictions), ago=EARLIER)
@@ -81,6 +84,7 @@ def test_evictions_after_a_restart_count_even_if_the_counter_has_not_fallen(lab)
         assert finding.observed == "2 pod evictions in 24 hours"
 
 
+@pytest.mark.thorough
 def test_a_restart_of_etcd_is_no_election_and_hides_none(lab):
     def count_elections(elections, started, **options):
         result = lab.run(

@@ -13,6 +13,9 @@ from selftests.health.test_lab_faults import BREAKING
 from selftests.rewording import MISLEADING, reworded_findings
 from selftests.rolls.report.builders import build_roll
 
+pytestmark = pytest.mark.thorough
+
+
 SERVER = "rke-cp02"
 
 
@@ -43,7 +46,6 @@ def compare_wordings(lab, checks, *changes, **options):
     return {finding.code for finding in findings}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", BREAKING)
 def test_every_breaking_fault_of_the_lab(lab, name):
     case = BREAKING[name]
@@ -55,7 +57,6 @@ def test_every_breaking_fault_of_the_lab(lab, name):
     assert case["finds"] in compare_wordings(lab, [check], *changes, ago=ago)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "code"),
     [(fault("host-down", host=SERVER), "H8.member"), (fault("etcd-alarm"), "H10.alarm")],

@@ -92,7 +92,7 @@ CASES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", CASES)
 def test_situation(lab, name):
     check, expected, *changes = CASES[name]
@@ -106,6 +106,7 @@ def test_the_network_test_probes_the_dns_that_pods_use(tmp_path):
     assert [endpoint.pod for endpoint in endpoints] == ["dns/resolver-1"]
 
 
+@pytest.mark.thorough
 def test_a_windows_kubelet_is_compared_without_the_release(lab):
     assert lab.run("H15", windows("v1.36.3")).codes == set()
     assert {"H15.mixed", "H15.inventory"} <= lab.run("H15", windows("v1.36.2")).codes
@@ -121,6 +122,7 @@ def build_webhook(lifetime, days_left):
     return [{"name": "a.example", "clientConfig": {"caBundle": bundle}}]
 
 
+@pytest.mark.thorough
 def test_the_limit_of_a_webhook_ca_follows_its_lifetime(lab):
     healthy = {"kubevirt": (7, 1.4), "daily": (1, 0.3), "cert-manager": (90, 30)}
     broken = {"not-renewed": (7, 0.5), "expired": (7, -1), "overdue": (90, 20)}

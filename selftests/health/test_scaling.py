@@ -46,7 +46,7 @@ CASES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", CASES)
 def test_situation(lab, name):
     verdict, *changes = CASES[name]
@@ -55,6 +55,7 @@ def test_situation(lab, name):
     assert result.verdict == verdict
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("age", "level"), [(60, "WARN"), (3600, "FAIL")])
 def test_a_scale_down_is_timed_by_its_taint(lab, age, level):
     taint = tainted("ToBeDeletedByClusterAutoscaler", str(int(time.time()) - age))
@@ -62,11 +63,13 @@ def test_a_scale_down_is_timed_by_its_taint(lab, age, level):
     assert set(result.levels.values()) == {level}
 
 
+@pytest.mark.thorough
 def test_a_taint_without_a_time_is_timed_from_the_first_run_that_saw_it(lab):
     assert lab.run("H16", DISRUPTED, ago=timedelta(minutes=20)).verdict == "PASS"
     assert lab.run("H16", DISRUPTED).verdict == "FAIL"
 
 
+@pytest.mark.thorough
 def test_a_host_that_is_being_removed_is_named_as_not_checked(lab):
     result = lab.run("H13", DISRUPTED, fault("host-down", host=WORKER))
     assert result.levels == {f"H13.unknown {WORKER}": "WARN"}

@@ -72,6 +72,7 @@ def test_a_stuck_pod_is_not_blamed_on_the_cni_without_evidence(lab, changes):
     assert lab.run("H17", *changes).levels == {"H17.not-ready shop/web": "FAIL"}
 
 
+@pytest.mark.thorough
 def test_missing_sudo_on_several_nodes_is_one_problem(lab):
     nodes = {WORKER, "rke-platform01", "rke-cp03"}
     changes = [fault("sudo-denied", host=node) for node in nodes]

@@ -25,6 +25,7 @@ def test_longest_interval_of_a_schedule(expression, hours):
     assert find_longest_interval(expression) == timedelta(hours=hours)
 
 
+@pytest.mark.thorough
 @given(st.lists(st.text("*/,-0139", min_size=1, max_size=4), min_size=4, max_size=6))
 def test_any_schedule_is_read_or_refused(fields):
     try:

@@ -26,17 +26,18 @@ def test_kernel_messages(line, devices):
     assert list(parse_storage_errors(line)) == devices
 
 
+@pytest.mark.thorough
 @given(st.text(), st.text())
 def test_no_other_line_hides_an_error(before, after):
     assert "sda" in parse_storage_errors(f"{before}\nI/O error, dev sda, sector 1\n{after}")
 
 
+@pytest.mark.thorough
 def test_recent_kernel_errors_fail(lab):
     result = lab.run("H41", reply(SERVER, "journalctl -k", "\n".join(MESSAGES)))
     assert result.levels == {f"H41.io-errors {SERVER}": "FAIL"}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("handle", "phase", "is_gone"),
     [("deleted", "Bound", True), ("kept", "Bound", False), ("deleted", "Released", False)],
@@ -59,6 +60,7 @@ def test_a_claim_must_not_stay_terminating(lab, deleted, levels):
     assert list(lab.run("H20", claim).levels.values()) == levels
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("requests", "codes"), [(2_000_000, set()), (2000, {"H9.slow-requests"})])
 def test_slow_requests_are_judged_as_a_share(lab, requests, codes):
     lab.run("H9", metrics(), ago=DAY)

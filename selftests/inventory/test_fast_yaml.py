@@ -50,6 +50,7 @@ def test_the_example_inventories_are_read_by_libyaml():
     assert {is_read_by_libyaml(path.read_text("utf-8")) for path in examples} == {True}
 
 
+@pytest.mark.thorough
 def test_both_parsers_agree_on_damaged_documents():
     generator, accepted = random.Random(0), 0
     for _ in range(ROUNDS):

@@ -75,6 +75,7 @@ def test_bytes(content, path):
     assert not loads(path)
 
 
+@pytest.mark.thorough
 @given(content=YAMLISH)
 @example(content='"\\UFFFFFFFF"')
 @example(content="? ? ? ?")
@@ -88,6 +89,7 @@ def test_text(content, path):
     assert not loads(path)
 
 
+@pytest.mark.thorough
 @given(tree=TREES)
 @RELAXED
 def test_trees(tree, path):
@@ -106,6 +108,7 @@ def test_one_value_replaced(data, path, good):
     loads(path)
 
 
+@pytest.mark.thorough
 @given(data=st.data())
 @RELAXED
 def test_text_spliced_in(data, path, good):
@@ -115,6 +118,7 @@ def test_text_spliced_in(data, path, good):
     loads(path)
 
 
+@pytest.mark.thorough
 @given(tree=TREES)
 @RELAXED
 def test_hosts_json(tree, path, good):

@@ -53,6 +53,7 @@ def _without(text, dotted):
     return yaml.safe_dump(tree, sort_keys=False)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("text", "replacement", "expected"), MISTAKES)
 def test_mistake(text, replacement, expected, good, write):
     assert text in good
@@ -62,6 +63,7 @@ def test_mistake(text, replacement, expected, good, write):
     assert str(error).startswith(f"{error.file}:{error.line}: {error.key}")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("key", _dotted(REQUIRED))
 def test_a_required_key_is_named_when_it_is_missing(key, good, write):
     assert f": {key}: required key is missing" in str(get_load_error(write(_without(good, key))))

@@ -49,6 +49,7 @@ def test_a_written_inventory_loads_as_the_same_cluster(name):
     assert replace(parse(render_inventory(cluster)), sha256=cluster.sha256) == cluster
 
 
+@pytest.mark.thorough
 @given(st.lists(st.tuples(LOGINS, PATHS, st.booleans()), min_size=3, max_size=3), st.booleans())
 @settings(max_examples=25, deadline=None, derandomize=True)
 def test_any_mix_of_logins_and_paths_survives(settings_of_nodes, has_entry_node):

@@ -15,6 +15,9 @@ from selftests.kept.archives import extract
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite
 
+pytestmark = pytest.mark.thorough
+
+
 HEAD = "430 838bc298e6383a215b1bb5dd39ff7e78b1ad80671a6478fde73a0cff20b8aeb2"
 
 

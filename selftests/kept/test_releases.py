@@ -133,6 +133,7 @@ def test_gate_row_of_the_manual_of_0_1(tmp_path):
     assert isinstance(GATES[0], example["Gate"])
 
 
+@pytest.mark.thorough
 def test_log_of_0_2_is_readable(tmp_path, capsys):
     from rke2_acceptance.report.command import main  # noqa: PLC0415
 

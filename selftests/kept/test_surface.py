@@ -48,6 +48,7 @@ def test_markers():
     assert set(offered("marker")) <= set(output)
 
 
+@pytest.mark.thorough
 def test_gates_and_verdicts():
     gates = offered("gate")
     listed = suite("--collect-only", "-q", f"--gate={','.join(gates)}")
@@ -59,11 +60,13 @@ def test_gates_and_verdicts():
     assert set(offered("verdict")) <= set(Verdict)
 
 
+@pytest.mark.thorough
 def test_fixtures():
     output = re.findall(r"(?m)^(\w+) .*-- ", suite("--fixtures").text)
     assert set(offered("fixture")) <= set(output)
 
 
+@pytest.mark.thorough
 def test_what_a_gate_reaches_through_its_fixtures(tmp_path):
     (tmp_path / "test_own.py").write_text(
         "from fixtures.session.marks import gate\n"
@@ -79,11 +82,13 @@ def test_what_a_gate_reaches_through_its_fixtures(tmp_path):
     assert "1 of 1 gate PASS" in result.text, result.text
 
 
+@pytest.mark.thorough
 def test_imports():
     lines = [f"from {module} import {names}" for module, names in offered("import").items()]
     assert python("-c", "\n".join([*lines, "print(Verdict.PASS)"])) == "PASS\n"
 
 
+@pytest.mark.thorough
 def test_commands():
     output = {name: python(*name.split()[1:], "--help") for name in offered("command")}
     for name, detail in offered("flag", "argument").items():
@@ -92,6 +97,7 @@ def test_commands():
         assert all(expected_word in output[command] for expected_word in words), name
 
 
+@pytest.mark.thorough
 def test_faults():
     lines = python("-m", "lab", "faults").splitlines()
     current = dict(line.split(": ", 1) for line in lines if re.match(r"[\w-]+: ", line))
@@ -122,6 +128,7 @@ def get_parse_error(read, document, key, value, path):
     return ""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["inventory", "scenario"])
 def test_keys_and_values(kind, tmp_path):
     read, document = {

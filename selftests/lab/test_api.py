@@ -79,6 +79,7 @@ def test_certificates_that_are_invalid_for_the_vip_are_rejected(tmp_path, fault,
     run(test())
 
 
+@pytest.mark.thorough
 def test_resources_are_listed_selected_and_fetched(tmp_path):
     async def test():
         async with connect_to_lab(tmp_path, "d") as running:

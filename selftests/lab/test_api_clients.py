@@ -180,6 +180,7 @@ def test_writes_reach_the_world(harness):
     assert harness.lab.world.objects.get("ConfigMap", "default", "from-the-suite") is None
 
 
+@pytest.mark.thorough
 def test_an_exec_is_cancelled_when_the_client_times_out(harness):
     harness.lab.world.replies.append(CannedReply(re.compile("hang"), pod="*", after=float("inf")))
     assert isinstance(harness.execute("hang", limit=2), NoResponse)

@@ -86,7 +86,7 @@ def test_etcdctl_on_the_host_without_quorum(label, arguments):
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("label", "line", "state"),
     [

@@ -14,6 +14,9 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.lab.running_lab import connect_to_lab, run
 from selftests.scenarios.replay import ROOT
 
+pytestmark = pytest.mark.thorough
+
+
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 TEST_NAMESPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
 
@@ -75,7 +78,6 @@ def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
     run(test())
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "verdict", "text"),
     [

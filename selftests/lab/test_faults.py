@@ -31,7 +31,7 @@ SAMPLES: dict[str, object] = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", sorted(FAULTS))
 def test_a_fault_has_a_one_line_summary_and_applies_at_every_phase(name):
     fault = FAULTS[name]

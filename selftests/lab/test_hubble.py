@@ -59,6 +59,7 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
     assert flow.node == f"default/{relay['spec']['nodeName']}"
 
 
+@pytest.mark.thorough
 def test_nodes_that_are_missing_are_named_and_have_no_flows():
     world = world_at("d2", ("hubble-unavailable-node", {"nodes": ["rke-platform02"]}))
     status = parse_hubble_status(run_hubble(world, "status -o json").out)
@@ -79,6 +80,7 @@ def test_nodes_that_are_missing_are_named_and_have_no_flows():
     assert "Connected Nodes: 0/6" in run_hubble(world, "status").out
 
 
+@pytest.mark.thorough
 def test_flows_can_be_frozen_and_empty():
     world = world_at("d2", "flows-frozen", "flows-empty")
     first, second = (run_hubble(world, "status -o json").out for _ in range(2))

@@ -51,6 +51,7 @@ def served(tmp_path):
         process.kill()
 
 
+@pytest.mark.thorough
 def test_files_are_private_and_commands_are_served_until_stdin_closes(served, tmp_path):
     hello = read_reply(served)
     directory = Path(hello["inventory"]).parent
@@ -75,6 +76,7 @@ def test_sigint_is_ignored_and_sigterm_stops_the_lab(served):
     assert served.wait(60) == 0
 
 
+@pytest.mark.thorough
 def test_a_killed_runner_leaves_no_lab(tmp_path):
     runner = start(f"--reports={tmp_path}", program=("-c", _RUNNER))
     watch = os.pidfd_open(read_reply(runner))
@@ -104,7 +106,7 @@ def test_several_labs_run_concurrently(tmp_path):
         labs[0].apply_phase("c")
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

@@ -132,6 +132,7 @@ def test_any_line_parses_or_is_refused(line):
         parse_shell_script(line)
 
 
+@pytest.mark.thorough
 @given(st.lists(st.text(alphabet=st.characters(codec="ascii", exclude_characters="\0'\r")),
                 min_size=1, max_size=5))  # fmt: skip
 def test_quoted_words_arrive_unchanged(words):

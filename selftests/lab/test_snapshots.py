@@ -90,6 +90,7 @@ def test_a_snapshot_contains_the_objects_at_the_time_of_saving():
     assert store.get("Node", "", CP) is not None
 
 
+@pytest.mark.thorough
 @given(st.integers(0, 651_263), st.integers(1, 255))
 def test_one_wrong_byte_is_found(offset, mask):
     content = bytearray(VALID_SNAPSHOT)

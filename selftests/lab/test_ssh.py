@@ -43,6 +43,7 @@ async def test_channels_are_refused_as_openssh_does(tmp_path, address, port, fau
         assert (caught.value.code, caught.value.reason) == (2, reason)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", ["ssh-silent", "host-unreachable"])
 @async_test
 async def test_a_silent_host_times_out_without_affecting_others(tmp_path, fault):

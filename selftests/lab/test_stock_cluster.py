@@ -82,6 +82,7 @@ def list_restart_counts(world, node):
     }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("node", ["rke-cp02", "rke-platform01"])
 @live_test(phase="g")
 async def test_each_reboot_adds_a_restart_that_the_next_run_sees_too(lab, node, tmp_path):

@@ -172,6 +172,7 @@ async def test_only_root_reboots(lab):
     assert "Interactive authentication required." in result.err
 
 
+@pytest.mark.thorough
 def test_a_reboot_ends_the_connections_to_the_machine(tmp_path):
     async def test():
         async with connect_to_lab(tmp_path, "w", ("pace", 0.2)) as running:
@@ -195,6 +196,7 @@ async def _reboot_and_reconnect(running):
     assert (await reconnected.run("true")).exit_status == 0
 
 
+@pytest.mark.thorough
 @live_test(phase="d", nodes=103)
 async def test_a_hundred_workers_join_quickly(lab):
     names = [machine.name for machine in lab.world.layout.workers]

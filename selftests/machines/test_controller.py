@@ -78,6 +78,7 @@ def gates(cluster):
     }
 
 
+@pytest.mark.thorough
 def test_a_healthy_workstation_has_no_findings(gates):
     assert {gate: check() for gate, check in gates.items()} == dict.fromkeys(gates, ())
 
@@ -119,6 +120,7 @@ def test_secret_files_are_private_and_not_committed(state):
     assert TOKEN not in workstation.run_git("log", "--all", "--patch")
 
 
+@pytest.mark.thorough
 def test_the_fake_ansible_only_prints_the_pinned_version(cluster):
     text = commands.run_local_command(_build_ansible_command(cluster, "--version"), 1 << 20).text
     assert bastion.parse_tool_version(text, "ansible-core") == "2.21.3"
@@ -132,6 +134,7 @@ def _build_ansible_command(cluster, argument):
     return HostCommand(WORKSTATION, f"{path} {argument}", 5.0)
 
 
+@pytest.mark.thorough
 def test_git_ignores_the_user_configuration(state, tmp_path, monkeypatch):
     settings = tmp_path / "gitconfig"
     settings.write_text("[commit]\n\tgpgSign = true\n[init]\n\tdefaultBranch = other\n")

@@ -39,11 +39,13 @@ def run_command(folder, *arguments):
     return command.main([*arguments, f"--reports={folder.parent}"])
 
 
+@pytest.mark.thorough
 @given(VALUES, VALUES)
 def test_patch_reverses_diff(old, new):
     assert compact.patch_json(old, compact.diff_json(old, new)) == new
 
 
+@pytest.mark.thorough
 @given(VALUES, VALUES)
 def test_patch_accepts_changes_that_do_not_fit(old, changes):
     before = repr(old)
@@ -62,6 +64,7 @@ def test_compact_runs_extend_the_trends_and_keep_when_a_finding_began(tmp_path):
     assert summarize(log) == summarize(LogState.from_lines(compact.expand_compact_lines(stored)))
 
 
+@pytest.mark.thorough
 def test_the_state_keeps_nothing_of_old_unchanged_runs(tmp_path):
     """The generator relies on this when it leaves those runs out of its checkpoint."""
     generate_health_log(tmp_path, "prod", [record()], 500)

@@ -61,6 +61,7 @@ def test_a_directory_named_health_wins_if_it_has_tests(tmp_path, monkeypatch, fi
     assert cli.main() == expected
 
 
+@pytest.mark.thorough
 def test_another_plugin_may_define_the_same_options(tmp_path):
     (tmp_path / "conftest.py").write_text(
         "def pytest_addoption(parser):\n"
@@ -101,7 +102,6 @@ def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path,
     assert [path for path in files if SECRET.encode() in path.read_bytes()] == []
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("option", "reason"),
     [
@@ -131,15 +131,10 @@ def test_scheduled_runs_do_not_overlap(tmp_path, hook):
     assert "still running" in result.screen
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "body",
-    [
-        "time.sleep(100)",
-        pytest.param(
-            "signal.signal(signal.SIGTERM, signal.SIG_IGN); time.sleep(100)",
-            marks=pytest.mark.thorough,
-        ),
-    ],
+    ["time.sleep(100)", "signal.signal(signal.SIGTERM, signal.SIG_IGN); time.sleep(100)"],
 )
 def test_the_deadline_ends_the_run(tmp_path, hook, body):
     options = ["--scheduled", "--deadline=3s", "--format=json"]
@@ -156,6 +151,7 @@ def test_fail_on_decides_whether_a_warning_fails(tmp_path, level, status):
     assert (result.status, json.loads(result.screen)["status"]) == (status, "WARN")
 
 
+@pytest.mark.thorough
 def test_a_run_that_cannot_write_its_log_notifies(tmp_path, hook):
     body = "run.ledger.path.unlink(); run.ledger.path.mkdir()"
     result = run_custom_check(tmp_path, body, "--scheduled", RKE2_WEBHOOK_URL=hook.url)

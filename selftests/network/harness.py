@@ -65,7 +65,7 @@ def connect(directory, *changes, nodes=6, example=None, limits=None, **fields):
     scenarios = tuple(_load_change(directory, change) for change in changes)
     played = load_example(example) if example else None
     settings = LabSettings(directory, scenarios, nodes, Phase.from_name("g"), cluster=played)
-    with serve_lab(settings) as (_, path):
+    with serve_lab(settings) as (_, path, _):
         cluster = load_inventory(path)
         # The lab shortens these for scenarios, but a loaded machine needs time to start pods.
         patient = {"network_pod_ready": 60, "network_accept": 60, "trial_settles": 60}

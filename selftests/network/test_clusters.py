@@ -13,7 +13,6 @@ from selftests.health.cluster_changes import pod, put
 from selftests.health.harness import delete, fault, merge, reply
 from selftests.network.harness import connect, create_sandbox, run_network, run_on
 
-pytestmark = pytest.mark.sampled
 NODE = "rke-platform02"
 DISCOVERY_FAILED = "Discovery failed for some groups, 1 failing: metrics.k8s.io/v1beta1"
 TEST_LABELS = {
@@ -28,6 +27,7 @@ def pod_reply(name, stdout="", **fields):
     return {"replies": [{"pod": f"*/{name}", "command": "wait", "stdout": stdout, **fields}]}
 
 
+@pytest.mark.thorough
 def test_a_healthy_cluster_passes_with_every_pair_tested(tmp_path):
     outcome = run_network(tmp_path)
     assert outcome.findings == []
@@ -37,6 +37,7 @@ def test_a_healthy_cluster_passes_with_every_pair_tested(tmp_path):
     assert outcome.namespaces == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("example", ["single-server", "hardened", "edge", "split-roles"])
 def test_other_clusters_pass(tmp_path, example):
     outcome = run_network(tmp_path, example=example)
@@ -44,12 +45,14 @@ def test_other_clusters_pass(tmp_path, example):
     assert {cell.status for cell in outcome.matrix.paths + outcome.matrix.services} == {"passed"}
 
 
+@pytest.mark.thorough
 def test_dual_stack_is_tested_over_both_families(tmp_path):
     outcome = run_network(tmp_path, example="dual-stack")
     assert outcome.findings == []
     assert outcome.matrix.families == [4, 6]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("faults", "summary"),
     [([], []), ([fault("coredns-pod-silent")], [f"FAIL network.dns-pod {NODE}"])],
@@ -74,6 +77,7 @@ def test_a_self_installed_dns_is_tested(tmp_path, faults, summary):
     assert outcome.facts["dns_pods"] == 1
 
 
+@pytest.mark.thorough
 def test_a_cordoned_node_is_tested(tmp_path):
     outcome = run_network(tmp_path, fault("node-cordoned", node=NODE))
     assert outcome.findings == []
@@ -89,6 +93,7 @@ def test_a_windows_node_is_left_out(tmp_path):
     assert NODE not in outcome.matrix.nodes
 
 
+@pytest.mark.thorough
 def test_a_node_that_is_not_ready_gets_no_pod(tmp_path):
     outcome = run_network(tmp_path, fault("node-not-ready", node=NODE))
     assert outcome.summary == [f"UNKNOWN network.node {NODE}"]
@@ -107,6 +112,7 @@ def test_a_node_that_has_just_died_holds_up_neither_the_start_nor_the_removal(tm
     assert outcome.namespaces == []
 
 
+@pytest.mark.thorough
 def test_an_image_that_cannot_be_pulled_is_unknown(tmp_path):
     outcome = run_network(tmp_path, images={"network": "registry.example/missing:1"})
     assert {(finding.level, finding.code) for finding in outcome.findings} == {
@@ -116,6 +122,7 @@ def test_an_image_that_cannot_be_pulled_is_unknown(tmp_path):
     assert outcome.namespaces == []
 
 
+@pytest.mark.thorough
 def test_a_pod_whose_commands_do_not_work_is_unknown(tmp_path):
     broken = pod_reply("probe-3", "tcp 127.0.0.1:8080 127 sh: wget: not found\n")
     outcome = run_network(tmp_path, broken)
@@ -183,6 +190,7 @@ def test_a_focus_uses_a_few_peers_and_lists_no_nodes(tmp_path):
     assert not any(r.path == "/api/v1/nodes" for r in outcome.requests if isinstance(r, KubeGet))
 
 
+@pytest.mark.thorough
 def test_only_expired_namespaces_of_other_tests_are_removed(tmp_path):
     def namespace(name, age, labels):
         metadata = {"labels": labels, "creationTimestamp": f"now-{age}"}
@@ -201,6 +209,7 @@ def test_only_expired_namespaces_of_other_tests_are_removed(tmp_path):
     ]
 
 
+@pytest.mark.thorough
 def test_a_concurrent_run_is_neither_disturbed_nor_removed(tmp_path):
     with connect(tmp_path) as client:
         other = create_sandbox(client, "other")
@@ -211,6 +220,7 @@ def test_a_concurrent_run_is_neither_disturbed_nor_removed(tmp_path):
         assert list(pods.wait_for_pods(other, targets)[0]) == [NODE]
 
 
+@pytest.mark.thorough
 def test_forwarding_that_the_test_pod_turns_on_again_is_reported(tmp_path):
     outcome = run_network(tmp_path, reply(NODE, "ipv4/ip_forward", "0\n", times=1))
     assert outcome.summary == [f"FAIL network.forwarding {NODE}"]

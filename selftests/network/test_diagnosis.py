@@ -130,6 +130,7 @@ def test_each_fault_of_one_node_blames_only_that_node(seed):
         assert cluster.explain(fault(node)) == {(symptom, frozenset([node]))}
 
 
+@pytest.mark.thorough
 @seeds
 def test_two_faults_on_different_nodes_are_both_found(seed):
     cluster, rng = simulate(seed, (5, 6, 20, 50))

@@ -236,6 +236,7 @@ def test_sound_settings_are_not_blamed_for_a_firewall(name, fails):
     assert "nft list ruleset" in finding.diagnose[0]
 
 
+@pytest.mark.thorough
 def test_damaged_output_changes_no_verdict_and_reaches_no_message():
     rng = random.Random(1)
 

@@ -53,6 +53,7 @@ def list_mentioned_types(module, name):
                 yield from list_mentioned_types(*location)
 
 
+@pytest.mark.thorough
 def test_exactly_the_types_that_the_signatures_mention_are_exported():
     described = {
         api_reference.locate(api.__name__, name) for name in api_reference.list_described_names()

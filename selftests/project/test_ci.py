@@ -1,9 +1,12 @@
-"""The scripts in .ci report problems clearly and propagate exit statuses."""
+"""CI runs what it promises, and its scripts report problems and propagate exit statuses."""
 
+import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
+import yaml
 
 from selftests.project.tree import ROOT
 
@@ -12,11 +15,13 @@ SKIPPED = """\
 <skipped type="pytest.skip" message="no sshd"/></testcase></testsuite></testsuites>
 """
 RUN = '<testsuites><testsuite><testcase classname="a" name="b"/></testsuite></testsuites>'
+WORKFLOW = ROOT / ".github" / "workflows" / "check.yml"
+MAX_EXTENDED = 150
 
 
 def run(*command):
     return subprocess.run(
-        command, cwd=ROOT, capture_output=True, text=True, timeout=30, check=False
+        command, cwd=ROOT, capture_output=True, text=True, timeout=600, check=False
     )
 
 
@@ -83,3 +88,39 @@ def test_the_machines_lab_says_what_it_needs(tmp_path):
     )
     assert process.returncode == 1
     assert "needs Linux and root (here: Plan9" in process.stderr
+
+
+@pytest.mark.thorough
+def test_ci_leaves_out_only_a_few_heavy_cases():
+    collect = ("--collect-only", "-q", "-m", "extended", "selftests")
+    process = run(sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *collect)
+    assert process.returncode == 0, process.stdout
+    left_out = [line for line in process.stdout.splitlines() if "::" in line]
+    assert 0 < len(left_out) <= MAX_EXTENDED
+
+
+def test_the_workflow_runs_the_two_commands():
+    (job,) = yaml.safe_load(WORKFLOW.read_text("utf-8"))["jobs"].values()
+    commands = [step["run"] for step in job["steps"] if "run" in step]
+    assert commands == ["make rehearse", "make check"]
+
+
+@pytest.mark.external
+def test_actionlint_accepts_the_workflow():
+    process = run("actionlint", WORKFLOW)
+    assert process.returncode == 0, process.stdout + process.stderr
+
+
+@pytest.mark.parametrize(("selection", "status"), [("test_passes", 0), ("test_fails", 1)])
+@pytest.mark.thorough
+def test_the_selftests_keep_their_files_only_after_a_failure(tmp_path, selection, status):
+    note = tmp_path / "note"
+    (tmp_path / "test_two.py").write_text(
+        f"def test_passes(tmp_path): open({str(note)!r}, 'w').write(str(tmp_path))\n"
+        "def test_fails(tmp_path): test_passes(tmp_path); assert False\n"
+    )
+    process = run(".ci/selftests", f"{tmp_path}/test_two.py::{selection}", f"--rootdir={tmp_path}")
+    directory = Path(note.read_text()).parent
+    was_kept = directory.exists()
+    shutil.rmtree(directory, ignore_errors=True)
+    assert (process.returncode, was_kept) == (status, bool(status)), process.stdout

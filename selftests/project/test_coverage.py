@@ -3,6 +3,8 @@
 import importlib
 from pathlib import Path
 
+import pytest
+
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.project import coverage
@@ -22,6 +24,7 @@ def replayed():
                         yield from (value for value in values if isinstance(value, Path))
 
 
+@pytest.mark.thorough
 def test_every_gate_has_a_scenario_for_each_verdict():
     missing = [f"{gate}: {', '.join(verdicts)}" for gate, verdicts in coverage.missing().items()]
     assert not missing, f"no scenario in lab/scenarios causes these verdicts: {'; '.join(missing)}"
@@ -33,6 +36,7 @@ def test_every_scenario_is_replayed():
     assert not unused, "no test in selftests/scenarios replays these"
 
 
+@pytest.mark.thorough
 def test_scenarios_expect_something_of_gates_and_checks_only():
     undone = {f"{gate.id}.undo" for gate in GATES if gate.drill}
     # The replay of a roll's scenario fails if its gate does not exist.

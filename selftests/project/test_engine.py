@@ -33,6 +33,7 @@ def find_runbook_names(tree):
     return found
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("package", ENGINE)
 def test_the_engine_names_no_phase_and_no_gate(package):
     directory, found = ROOT / "rke2_acceptance" / package, {}

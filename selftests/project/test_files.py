@@ -63,6 +63,8 @@ def test_no_selftest_is_switched_off():
         str(path.relative_to(ROOT))
         for path in (ROOT / "selftests").rglob("*.py")
         if path != Path(__file__)
+        # Searching the text first avoids parsing every file.
+        and off.search(path.read_text("utf-8"))
         and any(
             off.search(ast.unparse(node))
             for node in ast.walk(parsed(path))

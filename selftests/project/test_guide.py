@@ -92,13 +92,13 @@ def assert_pytest_accepts(arguments, reports):
         assert result.status == 0, result.text
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", list_commands("pytest"), ids=str)
 def test_pytest_command_is_accepted(command, tmp_path):
     assert_pytest_accepts(prepare_arguments(command, tmp_path), tmp_path / "reports")
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", list_commands("rke2-acceptance", REFERENCE_PAGES), ids=str)
 def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
     arguments = prepare_arguments(command, tmp_path)
@@ -162,6 +162,7 @@ def test_the_guide_shows_every_required_attestation():
     assert missing == {"P4"}, "only P4 is attested through --authorize"
 
 
+@pytest.mark.thorough
 def test_the_guides_snapshot_attestation_is_accepted_without_proxmox_access(tmp_path):
     """The lab's inventory gives access to every Proxmox node; Wetopi's gives access to none."""
     ((argv, option),) = (

@@ -96,6 +96,7 @@ def find_models(tree):
             yield f"[{key!r}]"
 
 
+@pytest.mark.thorough
 def test_no_kubernetes_object_is_modelled_outside_the_package():
     found = {
         f"{name}:{model}"
@@ -106,6 +107,7 @@ def test_no_kubernetes_object_is_modelled_outside_the_package():
     assert found == EXCEPTIONS, f"add the fields that you need to the model in {PACKAGE}"
 
 
+@pytest.mark.thorough
 def test_no_kind_has_two_models():
     kinds = Counter(
         statement.value.value

@@ -29,6 +29,7 @@ def list_finding_types(tree):
     return names
 
 
+@pytest.mark.thorough
 def test_there_is_no_second_finding_type():
     found = [
         f"{module.removeprefix('rke2_acceptance.').partition('.')[0]}:{name}"

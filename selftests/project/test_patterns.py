@@ -5,6 +5,8 @@ from importlib import import_module
 from pkgutil import walk_packages
 from re import _parser
 
+import pytest
+
 import rke2_acceptance
 
 SAFE_TO_REPEAT = {"ATOMIC_GROUP", "IN", "ANY", "LITERAL", "NOT_LITERAL"}
@@ -25,6 +27,7 @@ def repeats_an_ordinary_group(value):
     return False
 
 
+@pytest.mark.thorough
 def test_a_group_with_a_possessive_quantifier_is_atomic():
     """On Debian 12's Python, `(?:…)*+` consumes part of a repetition that failed. Use `(?>…)*+`."""
     assert repeats_an_ordinary_group([re.compile(r"x(y(?:ab+c)*+)")])

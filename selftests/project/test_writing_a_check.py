@@ -12,6 +12,9 @@ import pytest
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment, suite
 
+pytestmark = pytest.mark.thorough
+
+
 GUIDE = (ROOT / "docs" / "development" / "writing-a-check.md").read_text("utf-8")
 EXAMPLES = re.findall(r"(?s)```python\n(.+?)```", GUIDE)
 CHECK, HEALTH_TEST, IMPORTS, BUILT_IN_TEST, GATE_ENTRY, GATE_TEST, ROLL_TEST = EXAMPLES
@@ -92,7 +95,6 @@ def checkout(tmp_path):
     return run
 
 
-@pytest.mark.thorough
 def test_the_gate(checkout, tmp_path):
     passed = checkout("--gate=0.10")
     assert passed.returncode == 0, passed.stdout + passed.stderr
@@ -101,7 +103,6 @@ def test_the_gate(checkout, tmp_path):
     assert (failed.returncode, FAILURE in failed.stdout) == (1, True), failed.stdout
 
 
-@pytest.mark.thorough
 @pytest.mark.extended
 def test_the_gate_of_a_roll(checkout, tmp_path):
     opened = checkout("upgrade", "before", "--to=v1.36.4+rke2r1")
@@ -130,7 +131,6 @@ def add_built_in_check(root):
     registry.write_text(registry.read_text().replace("from rke2", f"{statement}\nfrom rke2", 1))
 
 
-@pytest.mark.thorough
 @pytest.mark.usefixtures("checkout")
 @pytest.mark.extended
 def test_the_built_in_check_passes_the_selftests_that_list_checks_codes_and_imports(tmp_path):

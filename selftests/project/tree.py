@@ -31,7 +31,7 @@ def text_files():
     top = [path for path in ROOT.iterdir() if path.is_file() and path.name != ".git"]
     deep = [
         path
-        for folder in (*CHECKED, ".ci", "inventories")
+        for folder in (*CHECKED, ".ci", ".github", "inventories")
         for path in (ROOT / folder).rglob("*")
         if path.is_file() and "__pycache__" not in path.parts
     ]

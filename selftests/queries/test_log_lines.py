@@ -70,6 +70,7 @@ def test_logrus_fields_become_the_detail():
     assert (parsed.message, parsed.detail) == ("m", 'error="disk" url="wss://x"')
 
 
+@pytest.mark.thorough
 @given(st.text())
 def test_no_input_raises(line):
     parse_log_line(line)

@@ -154,11 +154,8 @@ def leftovers(folder):
         yield f"the name {path}", path.name.encode()
 
 
-@pytest.mark.parametrize(
-    "options",
-    [("-rA",), pytest.param(EVERYTHING, marks=pytest.mark.thorough)],
-    ids=["plain", "all"],
-)
+@pytest.mark.thorough
+@pytest.mark.parametrize("options", [("-rA",), EVERYTHING], ids=["plain", "all"])
 def test_no_channel_of_pytest_leaks_a_secret(tmp_path, options):
     for name, source in FILES.items():
         (tmp_path / name).write_text(HELPERS + source)

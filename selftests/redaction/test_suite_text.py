@@ -127,6 +127,7 @@ def test_a_secret_under_a_known_name_never_survives(data, template, letters):
     assert not [at for at in range(len(value) - 4) if value[at : at + 5] in cleaned], cleaned
 
 
+@pytest.mark.thorough
 @settings(deadline=None, max_examples=200, derandomize=True)
 @given(
     st.sampled_from(["password={}", "run --token {} now", 'a "token": "{}"', "x secret: {} y"]),

@@ -248,6 +248,7 @@ def test_verify_compares_the_log_with_anchors_in_a_file(ledger, tmp_path, capsys
     assert (code, err) == (2, "--anchors=/dev/zero: it is larger than 16 MiB\n")
 
 
+@pytest.mark.thorough
 def test_broken_pipe_is_not_an_error(ledger):
     start(ledger)
     for index in range(3000):

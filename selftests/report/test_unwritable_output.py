@@ -35,7 +35,7 @@ def damage(ledger):
     path.write_bytes(path.read_bytes().replace(b'"ada"', b'"eve"'))
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", COMMANDS)
 def test_full_disk_prints_one_message(ledger, command):
     result = shell(ledger, command, ">/dev/full")
@@ -44,7 +44,7 @@ def test_full_disk_prints_one_message(ledger, command):
     assert shell(ledger, command, ">/dev/full 2>/dev/full").returncode == 2
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", COMMANDS)
 def test_closed_stdout_is_an_error(ledger, command):
     for where in (">&-", ">&- 2>&-"):

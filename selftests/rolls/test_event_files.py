@@ -58,6 +58,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("damage", DAMAGES)
 @pytest.mark.parametrize("index", [0, 1, 2])
 def test_a_damaged_file_is_named_and_setting_it_aside_allows_a_new_roll(hosts, damage, index):

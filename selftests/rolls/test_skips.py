@@ -71,6 +71,7 @@ def test_an_added_server_goes_before_the_remaining_agents():
     assert roll.list_nodes(NodeStatus.PASSED) == SERVERS
 
 
+@pytest.mark.thorough
 def test_a_new_roll_supersedes_the_one_on_a_dead_server(tmp_path):
     hosts = LocalHosts(tmp_path)
     open_roll(CLUSTER, hosts)

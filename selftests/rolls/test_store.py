@@ -109,6 +109,7 @@ def test_another_process_reads_the_roll_and_its_baseline(example, hosts):
     assert store.read_baseline(roll) == {"roll": "first"}
 
 
+@pytest.mark.thorough
 def test_only_one_of_many_concurrent_reservations_succeeds(cluster, hosts):
     open_roll(cluster, hosts)
     stores = [read_store(cluster, hosts) for _ in range(6)]
@@ -142,6 +143,7 @@ def test_a_truncated_event_is_not_stored(cluster, hosts):
     assert len(store.read().events) == 1
 
 
+@pytest.mark.thorough
 def test_a_writer_from_the_previous_roll_changes_nothing(cluster, hosts):
     first = open_roll(cluster, hosts)
     late = read_store(cluster, hosts)
@@ -153,6 +155,7 @@ def test_a_writer_from_the_previous_roll_changes_nothing(cluster, hosts):
     assert (second.read().id, second.read().has_started) == ("second", False)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("entry", [0, 1])
 def test_two_rolls_cannot_be_opened_at_once(cluster, hosts, entry):
     other = replace(cluster, entry_node=cluster.control_planes[entry].name)
@@ -202,6 +205,7 @@ def test_saved_facts_keep_their_values_under_names_that_look_like_secrets():
     assert "hunter2" not in redact_event_data({"reason": "it said password=hunter2"})["reason"]
 
 
+@pytest.mark.thorough
 def test_damaged_state_never_gives_a_traceback(cluster, hosts):
     store, generator = open_roll(cluster, hosts), random.Random(1)
     store.append(build_event(EventType.RESERVED, cluster.nodes[0].name))

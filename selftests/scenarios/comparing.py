@@ -14,11 +14,8 @@ SATISFIED = frozenset({"PASS", "ATTESTED", "DEFERRED"})
 
 
 def cases(paths):
-    """Return the paths as test parameters, of which all but the first are thorough."""
-    return [
-        pytest.param(path, id=path.stem, marks=pytest.mark.thorough if index else ())
-        for index, path in enumerate(paths)
-    ]
+    """Return the paths as test parameters. Replaying a scenario is slow, so all are thorough."""
+    return [pytest.param(path, id=path.stem, marks=pytest.mark.thorough) for path in paths]
 
 
 def expected(scenario, key):

@@ -58,7 +58,7 @@ def replay_in_process(path, directory, phase, applied_before=frozenset()):
     name = _get_name(path)
     outcomes = {}
     settings = LabSettings(directory, (scenario,), phase=Phase.from_name(phase))
-    with serve_lab(settings) as (lab, inventory):
+    with serve_lab(settings) as (lab, inventory, _):
         cluster = load_inventory(inventory)
         client = _Client(cluster, BastionTransport(cluster))
         try:

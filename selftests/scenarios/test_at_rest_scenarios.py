@@ -11,6 +11,7 @@ from selftests.scenarios.replay import SCENARIOS, replay
 FILES = sorted((SCENARIOS / "at-rest").glob("*.yaml"))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", cases(FILES))
 def test_scenario(path, tmp_path):
     result = replay(tmp_path, path, "", "--gate=0.8")

@@ -7,6 +7,9 @@ from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.comparing import parametrize_scenarios, replay_and_compare
 from selftests.scenarios.conftest import SHORT
 
+pytestmark = pytest.mark.thorough
+
+
 # The gates to run for the scenarios that list no expected verdicts.
 GATES_BY_SCENARIO = {"healthy": ["C.5", "C.6"], "link-cut-after-each-change": ["C.5"]}
 OPTIONS = {"authorization-ends-before-the-last-stop": ["--window=6s"]}
@@ -28,7 +31,6 @@ def run_drill(reports, path, gates):
     return replay_and_compare(reports, path, gates, "--authorize=ops", *OPTIONS.get(path.stem, []))
 
 
-@pytest.mark.thorough
 @parametrize_scenarios("drills")
 def test_control_planes(path, reports_after_drills):
     run_drill(
@@ -36,7 +38,6 @@ def test_control_planes(path, reports_after_drills):
     )
 
 
-@pytest.mark.thorough
 @parametrize_scenarios("restore")
 def test_restore(path, reports_after_drills):
     gates = ["F6-1", "P1", "P2", "P3", "P4"]
@@ -52,7 +53,6 @@ def test_single_gates_of_f6_and_missing_attestations(path, before):
     run_drill(reports, path, list_expected_gates(path))
 
 
-@pytest.mark.thorough
 @parametrize_scenarios("workers")
 def test_workers(path, before):
     gates = sorted(list_expected_gates(path)) or ["W-1", "W-2"]

@@ -15,17 +15,6 @@ from selftests.scenarios.replay import SCENARIOS, replay
 FILES = sorted((SCENARIOS / "encryption").glob("*.yaml"))
 GATES_BY_PHASE = {"0": ["0.8"], "f": ["F2.enc-i", "F2.enc-ii"], "g": ["G.3", "G.4"]}
 GATES = [gate for gates in GATES_BY_PHASE.values() for gate in gates]
-# One case of each kind always runs. The others are variations, which are marked thorough.
-ALWAYS_REPLAYED = frozenset(
-    {
-        ("a-server-starts", "g"),
-        ("changed-while-it-was-read", "0"),
-        ("hostile-key-names", "g"),
-        ("kubectl-dumps-the-object", "g"),
-        ("plaintext-json", "f"),
-        ("secretbox-is-the-active-key", "0"),
-    }
-)
 # These replies are for the gates of another phase, or for a gate that is blocked in this one.
 UNUSED_REPLIES = {
     ("changed-while-it-was-read", "0"): (1, 2),
@@ -38,17 +27,13 @@ FORBIDDEN_OUTPUT = ("hunter2", "68 75 6e", "68756e", "aHVudGVyMg", "\x1b", "\u20
 
 def cases():
     return [
-        pytest.param(
-            path,
-            phase,
-            id=f"{path.stem}-{phase}",
-            marks=() if (path.stem, phase) in ALWAYS_REPLAYED else pytest.mark.thorough,
-        )
+        pytest.param(path, phase, id=f"{path.stem}-{phase}")
         for path in FILES
         for phase in GATES_BY_PHASE
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("path", "phase"), cases())
 def test_scenario(path, phase, before):
     expect = dict(load_scenario(path).expect)
@@ -77,7 +62,3 @@ def test_each_scenario_expects_the_same_verdicts_in_every_phase(path):
     assert expect.get("F2.enc-ii") == expect.get("G.4")
     parts = {expect.get("G.3"), expect.get("G.4")} - {None}
     assert parts == ({expect["0.8"]} if "0.8" in expect else set())
-
-
-def test_the_cases_that_always_run_exist():
-    assert {(path.stem, phase) for path in FILES for phase in GATES_BY_PHASE} > ALWAYS_REPLAYED

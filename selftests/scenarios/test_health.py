@@ -9,6 +9,9 @@ from selftests.health.harness import fault
 from selftests.session.suite import log_lines
 from selftests.session.test_what_counts import run
 
+pytestmark = pytest.mark.thorough
+
+
 WORKER = "rke-platform01"
 
 
@@ -36,14 +39,12 @@ def test_a_healthy_cluster_passes_twice_without_warnings(tmp_path):
     assert not [line for line in log_lines(tmp_path) if line["kind"] in {"gate", "step"}]
 
 
-@pytest.mark.thorough
 def test_a_bastion_that_is_down_is_never_green_and_is_one_card(tmp_path):
     result, rows = run_health(tmp_path, fault("bastion-down"))
     assert [row["verdict"] for row in rows.values()] == ["UNKNOWN"] * len(CHECKS)
     assert (result.status, count_cards(result)) == (1, 1), result.text
 
 
-@pytest.mark.thorough
 def test_a_dead_node_is_one_card(tmp_path):
     dead = fault("host-down", host=WORKER), fault("node-ready", node=WORKER)
     result, rows = run_health(tmp_path, *dead)
@@ -51,7 +52,6 @@ def test_a_dead_node_is_one_card(tmp_path):
     assert (result.status, count_cards(result)) == (1, 1), result.text
 
 
-@pytest.mark.thorough
 def test_a_waiver_in_the_inventory_turns_a_failure_into_a_warning(tmp_path):
     waiver = fault("accepted", check="H1", place="rke-cp*", until="2099-01-01")
     result, rows = run_health(tmp_path, fault("certificates-end"), waiver, options=["--check=H1"])
@@ -59,7 +59,6 @@ def test_a_waiver_in_the_inventory_turns_a_failure_into_a_warning(tmp_path):
     assert "waived by rehearsal until 2099-01-01" in rows["H1"]["facts"]["remarks"][0]
 
 
-@pytest.mark.thorough
 def test_restarts_are_counted_across_runs(tmp_path):
     def run_with_restarts(times):
         return run_health(tmp_path, fault("unit-restarted", times=times), options=["--check=H13"])

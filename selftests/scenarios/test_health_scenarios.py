@@ -8,7 +8,7 @@ from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", sorted(SCENARIOS.glob("health/*.yaml")), ids=lambda p: p.stem)
 def test_scenario(tmp_path, path):
     result = suite("--lab", f"--reports={tmp_path}", f"--scenario={path}", "-m", "health")

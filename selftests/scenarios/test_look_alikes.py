@@ -186,7 +186,7 @@ CASES = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", CASES)
 def test_case(name, tmp_path):
     gate, scenario, verdict, expected_text = CASES[name]

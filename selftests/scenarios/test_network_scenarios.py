@@ -34,7 +34,7 @@ EXPECTED = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", sorted(SCENARIOS.glob("network/*.yaml")), ids=lambda p: p.stem)
 def test_scenario(tmp_path, path):
     identifier, headline, suspected = EXPECTED[path.stem]

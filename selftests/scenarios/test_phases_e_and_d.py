@@ -20,6 +20,9 @@ from selftests.scenarios.comparing import (
 from selftests.scenarios.in_process import replay_in_process, split_by_need_for_a_run
 from selftests.scenarios.replay import replay
 
+pytestmark = pytest.mark.thorough
+
+
 PHASE_E_GATES = ids(list_phase_gates(Phase.E))
 CILIUM_WHOLE_RUNS, CILIUM_REPEATS = split_by_need_for_a_run(files("cilium"))
 GATES_WITH_PODS = [
@@ -55,7 +58,6 @@ def test_cilium(path, before):
     assert list(run.verdicts) == PHASE_E_GATES
 
 
-@pytest.mark.thorough
 def test_a_new_restore_blocks_phase_e_until_its_checks_are_repeated(before):
     reports = before(Phase.E)
     ledger = Ledger.open(reports, "lab")

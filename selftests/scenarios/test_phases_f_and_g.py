@@ -18,6 +18,9 @@ from selftests.scenarios.comparing import (
 )
 from selftests.scenarios.replay import replay
 
+pytestmark = pytest.mark.thorough
+
+
 EXPECTED_SUMMARIES = {
     ("before-the-flip", "F1.gw"): "does not set natgw_ceph_routing_enabled: true in ansible/",
     ("each-its-own-fault", "F1.a"): "bc:24:11:66:66:66 replies to ARP for 192.168.96.31",
@@ -59,7 +62,6 @@ def build_attest_options(reports):
     ]
 
 
-@pytest.mark.thorough
 def test_secrets_of_the_plan_stay_in_the_plan(passed):
     """The plan's variables contain the Proxmox password."""
     for path in passed.rglob("*"):
@@ -107,14 +109,12 @@ def test_argo_cd(path, before):
     assert list(run.verdicts) == gates
 
 
-@pytest.mark.thorough
 def test_the_drift_drill_needs_authorization(before):
     reports = before(Phase.G)
     result = replay(reports, None, "", "--gate=G.4,G.6,G.7,G.9")
     assert result.verdicts["G.9"][0] == "UNAUTHORIZED", result.console
 
 
-@pytest.mark.thorough
 def test_a_cleanup_stop_lasts_until_all_release_conditions_are_met(before):
     reports = before(Phase.G)
     gone, healthy = reports / "gone.yaml", reports / "there.yaml"

@@ -7,6 +7,9 @@ from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
 
+pytestmark = pytest.mark.thorough
+
+
 FILES = sorted((SCENARIOS / "preconditions").glob("*.yaml"))
 SNAPSHOTS = SCENARIOS / "vm-snapshots"
 GATES = {gate.id: gate for gate in list_phase_gates(Phase.ZERO)}
@@ -35,7 +38,6 @@ def verdict_of(result, gate):
     return result.verdicts[gate][0]
 
 
-@pytest.mark.thorough
 def test_an_attestation_remains_valid_in_later_runs(tmp_path):
     no_access = SNAPSHOTS / "no-access-at-all.yaml"
     attested = ["--attest=0.3=seen by me", f"--attest=0.6=all of {VMS}."]
@@ -51,7 +53,6 @@ def test_an_attestation_remains_valid_in_later_runs(tmp_path):
     assert '"name": "ada"' in log or '"name":"ada"' in log
 
 
-@pytest.mark.thorough
 def test_reachable_vms_are_checked_and_the_others_must_be_attested_by_name(tmp_path):
     partial_access, gate = SNAPSHOTS / "no-access.yaml", ("--gate=0.6", "--operator=ada")
     incomplete = replay(tmp_path, partial_access, "", *gate, "--attest=0.6=8011 and all the others")
@@ -68,7 +69,6 @@ def test_reachable_vms_are_checked_and_the_others_must_be_attested_by_name(tmp_p
     assert verdict_of(late, "0.6") == "FAIL"
 
 
-@pytest.mark.thorough
 def test_an_attestation_cannot_replace_a_measurement(tmp_path):
     no_access = SNAPSHOTS / "no-access-at-all.yaml"
     options = ["--gate=0.6", "--operator=ada", f"--attest=0.6=all of {VMS}"]

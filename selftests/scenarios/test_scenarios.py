@@ -24,6 +24,7 @@ def test_scenario_in_process(path, tmp_path):
         replay_in_process(path, tmp_path, "b")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("path", cases(WHOLE_RUNS))
 def test_scenario(path, tmp_path, reports_after_b):
     scenario = load_scenario(path)

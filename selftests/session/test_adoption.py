@@ -15,6 +15,9 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 from selftests.session.test_what_counts import record_failure, run, status
 
+pytestmark = pytest.mark.thorough
+
+
 ADOPT = "--adopt=b,c,f6,e,d=Ana: the runbook's Status"
 
 
@@ -36,7 +39,6 @@ def test_adoption_runs_the_read_only_gates_and_changes_nothing(tmp_path):
     assert "gate_d2" in status(tmp_path)[-1]
 
 
-@pytest.mark.thorough
 def test_later_phases_run_after_an_adoption(tmp_path):
     run(tmp_path, ADOPT, phase="g")
     assert run(tmp_path, "-m", "gate_d2", "--authorize=Ana", phase="g").status == 0
@@ -45,14 +47,12 @@ def test_later_phases_run_after_an_adoption(tmp_path):
     assert run(tmp_path, "-m", "gate_w", "--authorize=Ana", phase="g").status == 0
 
 
-@pytest.mark.thorough
 def test_a_failed_gate_blocks_the_rest_of_the_adoption(tmp_path):
     run(tmp_path, ADOPT, faults=[{"etcd-member-missing": "rke-cp03"}])
     by_gate = verdicts(tmp_path)
     assert [by_gate[key] for key in ("C.1", "C.6", "F6-3", "E.2")] == ["FAIL", *["BLOCKED"] * 3]
 
 
-@pytest.mark.thorough
 def test_a_restore_that_was_not_done_is_deferred_and_does_not_block(tmp_path):
     result = run(tmp_path, "--adopt=b,c,e,d=Ana: the wiki", "--adopt=f6=not done: Ana, too late")
     assert (result.status, verdicts(tmp_path)["F6-3"]) == (0, "DEFERRED"), result.text
@@ -60,14 +60,12 @@ def test_a_restore_that_was_not_done_is_deferred_and_does_not_block(tmp_path):
     assert "not done" in definition_of_done(tmp_path)
 
 
-@pytest.mark.thorough
 def test_adoption_cannot_override_a_failed_drill(tmp_path):
     record_failure(pass_all_before(tmp_path, Phase.F6), "C.5")
     assert run(tmp_path, ADOPT).status == 1
     assert status(tmp_path)[0].startswith("STOP  C.5")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("choice", "restore"),
     [(0, "ATTESTED"), pytest.param(1, "DEFERRED", marks=pytest.mark.thorough)],
@@ -82,7 +80,6 @@ def test_both_suggested_adoptions_unblock_the_next_phase(tmp_path, choice, resto
     assert NextStep.of(tmp_path).command.options.marker == "gate_d2"
 
 
-@pytest.mark.thorough
 def test_an_adoption_without_f6_suggests_how_to_complete_it(tmp_path):
     result = run(tmp_path, "--adopt=b,c,e,d=Ana: the wiki")
     assert "phase F6 is not in the log" in result.text
@@ -91,7 +88,6 @@ def test_an_adoption_without_f6_suggests_how_to_complete_it(tmp_path):
     assert suite(*command.arguments).status == 0
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "value", ["b=NAME: the wiki", "b=Ana: where it is written down", "x=Ana: a", "b,b=Ana: a", "b"]
 )
@@ -100,7 +96,6 @@ def test_placeholders_and_malformed_values_are_rejected(tmp_path, value):
     assert (result.status, "--adopt:" in result.text) == (4, True)
 
 
-@pytest.mark.thorough
 def test_adoption_works_after_release_0_1_skipped_the_restore(tmp_path):
     ledger = Ledger.open(pass_all_before(tmp_path, Phase.F6), "lab", run=RUN)
     skipped = replace(get_gate("F6-3"), title="skipped without a verdict: it depends on P1")

@@ -174,6 +174,7 @@ def test_list_says_what_is_left_out(capsys):
     assert "left out: C.6: no server can be stopped safely" in output
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("selection", "reason"),
     [

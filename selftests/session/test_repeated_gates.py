@@ -10,6 +10,9 @@ from selftests.passed import NODES, RUN, pass_all_before, write
 from selftests.session.suite import log_lines, verdicts
 from selftests.session.test_what_counts import run
 
+pytestmark = pytest.mark.thorough
+
+
 MISCONFIGURED_PEERS = [
     {
         "config-line": {
@@ -30,7 +33,6 @@ def gates_run(reports):
     ]
 
 
-@pytest.mark.thorough
 def test_phase_c_fails_if_the_servers_that_joined_are_misconfigured(reports):
     assert run(reports, "-m", "gate_b").status == 0
     result = run(reports, "-m", "gate_c", faults=MISCONFIGURED_PEERS)
@@ -39,7 +41,6 @@ def test_phase_c_fails_if_the_servers_that_joined_are_misconfigured(reports):
     assert "PHASE C:" not in result.text
 
 
-@pytest.mark.thorough
 def test_phase_c_repeats_the_gates_once_and_is_still_reported_as_phase_c(reports):
     assert run(reports, "-m", "gate_b").status == 0
     result = run(reports, "-m", "gate_c and not drill")
@@ -50,7 +51,6 @@ def test_phase_c_repeats_the_gates_once_and_is_still_reported_as_phase_c(reports
     assert "B.7" not in gates_run(reports)
 
 
-@pytest.mark.thorough
 def test_phase_d2_fails_if_a_pod_on_a_new_worker_has_no_endpoint(tmp_path):
     assert run(pass_all_before(tmp_path, Phase.E), "-m", "gate_e").status == 0
     write(Ledger.open(tmp_path, "lab", run=RUN), list_phase_gates(Phase.D))

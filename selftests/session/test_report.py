@@ -118,6 +118,7 @@ def test_each_gate_has_one_row_with_its_final_verdict(report):
     assert all(len(tests) == 1 for tests in report.tests.values())
 
 
+@pytest.mark.thorough
 def test_a_failed_gate_shows_its_stop_clause_and_separate_streams(report):
     details = report.evidence("B.2")
 

@@ -7,6 +7,9 @@ import pytest
 
 from selftests.session.suite import log_lines, suite, verdicts
 
+pytestmark = pytest.mark.thorough
+
+
 READ_ONLY_C = ["C.1", "C.2", *(f"C.3[rke-cp0{n}]" for n in (1, 2, 3)), "C.4", "C.7", "C.8"]
 
 PLUGIN_IMPORTS = (
@@ -36,7 +39,6 @@ def is_in_every_output(text, result, reports):
     return text in result.text and all(text in page.read_text() for page in pages)
 
 
-@pytest.mark.thorough
 def test_phase_by_phase_as_on_a_real_cluster(tmp_path):
     blocked = lab(tmp_path, "-m", "gate_b or gate_c")
     assert blocked.status == 1
@@ -103,7 +105,6 @@ def test_an_internal_error_exits_1_because_3_is_reserved_for_the_log(reports, wi
     assert (last["kind"], last["status"]) == ("run-end", 1)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("when", ["setup", "call", "teardown"])
 def test_an_error_anywhere_is_never_lost(reports, run_with_hook, when):
     options = "--gate=B.6,B.4", f"--junitxml={reports}/junit.xml"
@@ -112,7 +113,6 @@ def test_an_error_anywhere_is_never_lost(reports, run_with_hook, when):
     assert is_in_every_output("boom", result, reports)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
 def test_an_interrupt_makes_the_running_gate_unknown(reports, run_with_hook, name):
     result = run_with_hook(
@@ -125,7 +125,6 @@ def test_an_interrupt_makes_the_running_gate_unknown(reports, run_with_hook, nam
     assert (result.status, last["kind"], last["status"]) == (2, "run-end", 2)
 
 
-@pytest.mark.thorough
 def test_a_signal_during_teardown_waits_for_it(reports, run_with_hook):
     statement = f"signal.raise_signal(signal.SIGINT); os.mkdir('{reports}/undone')"
     assert run_with_hook("B.2", statement, at="teardown").status == 2
@@ -133,7 +132,6 @@ def test_a_signal_during_teardown_waits_for_it(reports, run_with_hook):
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS"}
 
 
-@pytest.mark.thorough
 def test_a_killed_run_leaves_a_valid_log_and_the_next_run_reports_it(reports, run_with_hook):
     assert run_with_hook("B.3", "signal.raise_signal(signal.SIGKILL)").status == -9
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS"}
@@ -142,7 +140,6 @@ def test_a_killed_run_leaves_a_valid_log_and_the_next_run_reports_it(reports, ru
     assert len(list(reports.glob("lab/2*.html"))) == 2
 
 
-@pytest.mark.thorough
 def test_pytests_own_options_work_as_its_users_expect(reports):
     assert lab(reports, "-m", "gate_b", "-q").status == 0
     verbose = lab(reports, "-v", "-m", "gate_b")
@@ -154,7 +151,6 @@ def test_pytests_own_options_work_as_its_users_expect(reports):
     assert "1 of 1 read-only gate PASS" in lab(reports, node_id).text
 
 
-@pytest.mark.thorough
 def test_last_failed_reruns_only_the_failed_gates(tmp_path, reports):
     scenario = tmp_path / "silent.yaml"
     scenario.write_text(
@@ -169,7 +165,6 @@ def test_last_failed_reruns_only_the_failed_gates(tmp_path, reports):
     assert "1 of 1 read-only gate PASS" in rerun.text
 
 
-@pytest.mark.thorough
 def test_junit_carries_verdict_gate_and_node(tmp_path, reports):
     junit = tmp_path / "junit.xml"
     lab(reports, "-m", "gate_b or gate_c", f"--junitxml={junit}")
@@ -198,7 +193,6 @@ def test_a_log_that_is_broken_is_exit_4_before_any_contact(reports):
     assert "Traceback" not in result.text
 
 
-@pytest.mark.thorough
 def test_a_log_that_cannot_be_written_any_more_is_exit_3(run_with_hook):
     limit_file_size = "resource.setrlimit(resource.RLIMIT_FSIZE, (1024, 1024))"
     result = run_with_hook(

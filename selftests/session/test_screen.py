@@ -88,6 +88,7 @@ def test_verbose_output_shows_each_node_and_the_evidence(tmp_path):
     assert "rke-cp02: ip -j -4 addr show" in text
 
 
+@pytest.mark.thorough
 def test_a_drill_shows_its_steps_the_effect_of_ctrl_c_and_its_undo(tmp_path):
     run(tmp_path, None, "-m", "gate_c")
     text = (
@@ -127,6 +128,7 @@ def test_a_partial_phase_is_not_reported_as_passed(tmp_path, keyword):
     assert "Phase C" not in latest_report(tmp_path)
 
 
+@pytest.mark.thorough
 def test_a_partial_health_run_is_not_reported_as_healthy(tmp_path):
     assert "\nGREEN  H3  1 of 1" in run(tmp_path, None, "-m", "health", "-k", "authorities").text
     assert sum(name.startswith("test_") for name in vars(health)) == len(CHECKS)

@@ -6,6 +6,9 @@ from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.planting import ENVIRONMENT, Planted, forms
 
+pytestmark = pytest.mark.thorough
+
+
 ERROR_FAULTS = {
     "commands": (
         "stderr-noise: {{host: 'rke-cp*', text: '{message}', command: .}}",
@@ -38,7 +41,6 @@ def planted(tmp_path):
     return planted
 
 
-@pytest.mark.thorough
 def test_the_leak_search_finds_every_planted_secret(planted):
     pass_all_before(planted.reports, Phase.B)
     result = planted.run("--gate=B.4", f"--scenario={planted.scenario()}")
@@ -57,7 +59,6 @@ def test_failed_gates_leak_no_secret(planted):
     assert planted.found(result) == []
 
 
-@pytest.mark.thorough
 def test_a_plan_leaks_no_secret(planted):
     scenario = planted.scenario()
     all_phases = " or ".join(phase.marker for phase in Phase)
@@ -66,7 +67,6 @@ def test_a_plan_leaks_no_secret(planted):
     assert planted.found(result) == []
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("faults", ERROR_FAULTS.values(), ids=ERROR_FAULTS)
 def test_error_messages_leak_no_secret(planted, faults):
     """Secrets are redacted from errors of commands, the API, journals and parsers."""

@@ -10,6 +10,9 @@ import pytest
 
 from selftests.session.suite import WETOPI, suite, verdicts
 
+pytestmark = pytest.mark.thorough
+
+
 ATTEST = "--attest=0.3=seen --operator=Ada"
 REQUIRED_PLUGINS = (
     "rke2_acceptance.session.interrupt_hooks",
@@ -75,7 +78,6 @@ def run_with_usage_error(*args, **kwargs):
     return result.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("command_line", USAGE_ERRORS)
 def test_a_usage_error_writes_neither_log_nor_report(command_line, tmp_path):
     (tmp_path / "bad.yaml").write_text("name: [\n")
@@ -84,7 +86,6 @@ def test_a_usage_error_writes_neither_log_nor_report(command_line, tmp_path):
     assert not [*tmp_path.rglob("*.html"), *tmp_path.rglob("apply-log.jsonl")]
 
 
-@pytest.mark.thorough
 def test_options_that_weaken_a_check_are_rejected_together():
     options = (
         *("-n=2", "--assert=plain", "--setup-only", "--setup-plan", "--runxfail", "--nagios"),

@@ -13,6 +13,8 @@ from selftests.passed import CONTROL_PLANES, RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 
+pytestmark = pytest.mark.thorough
+
 
 def run(reports, *options, **scenario):
     """Run the suite against the lab, with a scenario built from the keyword arguments."""
@@ -32,7 +34,6 @@ def record_failure(reports, gate):
     write(Ledger.open(reports, "lab", run=RUN), [get_gate(gate)], verdict=Verdict.FAIL)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("phase", "gates"), [(Phase.F6, "F6-1,P1,P2,P3,P4,F6-2"), (Phase.W, "W-1")]
 )
@@ -43,7 +44,6 @@ def test_a_known_failure_blocks_drills(tmp_path, phase, gates):
     assert "it needs B.7, which is FAIL now)\n  next    pytest --gate=B.7" in result.text
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "verdict"),
     [
@@ -58,7 +58,6 @@ def test_gates_that_passed_on_the_first_server_are_repeated_before_a_drill(repor
     assert not [line for line in log_lines(reports) if line["kind"] == "step"]
 
 
-@pytest.mark.thorough
 def test_two_vip_holders_are_reported_before_a_missing_attestation(tmp_path):
     faults = [{"vip-held-by": ["rke-cp01", "rke-cp02"]}]
     run(tmp_path, "-m", "gate_0 and not creates or gate_b", phase="c", faults=faults)
@@ -67,7 +66,6 @@ def test_two_vip_holders_are_reported_before_a_missing_attestation(tmp_path):
     assert worst.startswith("STOP  B.3")
 
 
-@pytest.mark.thorough
 def test_output_of_a_login_shell_does_not_change_the_cluster_identity(tmp_path):
     result = run(pass_all_before(tmp_path, Phase.C), "--gate=C.4", faults=["login-prints"])
     assert result.status == 0, result.text
@@ -75,7 +73,6 @@ def test_output_of_a_login_shell_does_not_change_the_cluster_identity(tmp_path):
     assert run(tmp_path, "--ping", faults=["login-prints"]).status == 0
 
 
-@pytest.mark.thorough
 def test_a_manual_restore_is_detected(tmp_path):
     assert run(pass_all_before(tmp_path, Phase.D2), "--gate=D2.labels").status == 0
     renamed = {"metadata": {"annotations": {"etcd.rke2.cattle.io/node-name": "new"}}}
@@ -88,14 +85,12 @@ def test_a_manual_restore_is_detected(tmp_path):
     assert "authorize" not in result.text
 
 
-@pytest.mark.thorough
 def test_a_missing_vm_snapshot_blocks_b_until_workers_have_joined(reports):
     record_failure(reports, "0.6")
     assert "waits for 0.6 (FAIL)" in run(reports, "--gate=B.4").text
     assert run(reports, "--gate=B.4", phase="d2").status == 0
 
 
-@pytest.mark.thorough
 def test_with_workers_nothing_advises_a_restore_or_another_token(tmp_path):
     token = [{"path": "ansible/files/rke2/node-token", "content": "short", "mode": "0644"}]
     result = run(pass_all_before(tmp_path, Phase.F6), "--gate=0.4,E.0", phase="d2", files=token)
@@ -105,7 +100,6 @@ def test_with_workers_nothing_advises_a_restore_or_another_token(tmp_path):
     ] == []
 
 
-@pytest.mark.thorough
 def test_a_password_in_a_pod_is_not_written_to_any_file(tmp_path):
     spec = {
         "containers": [
@@ -127,7 +121,6 @@ def test_a_run_in_a_subdirectory_uses_the_projects_log(tmp_path):
     assert not list((tmp_path / "below").iterdir())
 
 
-@pytest.mark.thorough
 def test_a_failed_drill_reports_its_undo_and_a_failed_undo_shows_the_fix(tmp_path):
     drill = (pass_all_before(tmp_path, Phase.F6), "--authorize=Ana")
     result = run(*drill, "--gate=C.5", faults=["vip-moves-to-the-wrong-peer"])

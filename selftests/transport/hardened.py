@@ -22,7 +22,7 @@ def serve_hardened_lab(directory, *faults, cluster=None):
     settings = LabSettings(
         directory, (load_scenario(path),), 6, Phase.from_name("g"), cluster=cluster
     )
-    with serve_lab(settings) as (_, inventory), ExitStack() as cleanup:
+    with serve_lab(settings) as (_, inventory, _), ExitStack() as cleanup:
         yield partial(_create_client, inventory, cleanup)
 
 

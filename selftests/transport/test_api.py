@@ -88,6 +88,7 @@ def test_a_server_without_tls_is_a_rejection(kube, get):
         assert_rejected(get())
 
 
+@pytest.mark.thorough
 def test_a_hang_at_any_stage_times_out(kube, get):
     client = kube.connected_client()
     kube.site.bastion.forwards[VIP, 6443] = None

@@ -185,6 +185,7 @@ def test_without_memfd_the_key_touches_only_a_private_file_that_is_gone_at_once(
     assert not list(tmp_path.glob("rke2-*"))
 
 
+@pytest.mark.thorough
 def test_the_limit_does_not_count_the_reading_of_the_certificate(kube):
     kube.serve(responding_with())
     # Reading the certificate needs a login, which takes longer than the request may.

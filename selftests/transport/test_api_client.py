@@ -22,6 +22,7 @@ def core_api(kube, **limits):
     ), remote_client
 
 
+@pytest.mark.thorough
 def test_headers_are_passed_in_both_directions(kube):
     extra = f'{JSON}Warning: 299 - "one"\r\nWarning: 299 - "two"\r\n'
     server = kube.serve(responding_with({"items": []}, extra=extra))
@@ -83,6 +84,7 @@ def test_a_403_is_a_result_unless_it_is_about_our_own_credentials(kube, headers,
     assert bool(remote_client.inconclusive_requests) == (raised is InconclusiveError)
 
 
+@pytest.mark.thorough
 def test_timeouts_name_their_cause(kube):
     kube.serve(silent)
     api, _ = core_api(kube, kubectl=0.4)

@@ -43,6 +43,7 @@ def test_key_files_of_every_type_log_in(site, kind, form):
     assert len(site.bastion.offers) == len(site.cp01.offers) == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("form", ["openssh", "pkcs8-pem", "pkcs1-pem"])
 def test_the_passphrase_is_prompted_for_once_and_redacted(site, form, caplog):
     caplog.set_level(logging.DEBUG)
@@ -147,6 +148,7 @@ def test_a_server_that_hangs_up_on_our_key_is_not_tried_again(site):
     assert len(site.bastion.offers) == 1
 
 
+@pytest.mark.thorough
 def test_authentication_times_out(site):
     site.bastion.auth_seconds = FOREVER
     client = site.client(connect=3, command=20)

@@ -161,6 +161,7 @@ def test_a_unit_that_systemd_rejects_fails(site, cp01):
         _ = cp01.service("ssh").is_valid
 
 
+@pytest.mark.thorough
 def test_a_timeout_names_its_limit(site):
     with pytest.raises(InconclusiveError, match=r"timed out after 0\.5 s \(limits\.command\)"):
         ClusterHost(site.logged_in_client(command=0.5), "rke-cp01").run("hang")

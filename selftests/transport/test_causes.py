@@ -22,6 +22,7 @@ def causes(client, requests):
     return {(result.reason.where, result.reason.cause) for result in client.send(requests).values()}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("refuses", [False, True])
 def test_an_unreachable_node_is_the_cause_of_dependent_failures(site, refuses):
     site.bastion.forwards = {} if refuses else {("10.72.0.21", 22): None}
@@ -37,6 +38,7 @@ def test_a_bastion_that_is_down_is_the_cause_of_everything(site):
     assert causes(site.client(), requests) == BASTION_UNREACHABLE
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("frozen", [False, True])
 def test_a_bastion_lost_during_a_command_is_not_blamed_on_the_node(site, frozen):
     relay = site.behind_relay(Relay(site.bastion.port))
@@ -46,6 +48,7 @@ def test_a_bastion_lost_during_a_command_is_not_blamed_on_the_node(site, frozen)
     )
 
 
+@pytest.mark.thorough
 def test_a_slow_command_is_not_an_unreachable_host(site):
     client = site.client()
     site.run_command(client, "exit 0")

@@ -38,6 +38,7 @@ def test_the_first_certificate_of_a_chain_is_read(year):
     )
 
 
+@pytest.mark.thorough
 def test_a_damaged_certificate_raises_only_value_errors():
     der, generator, refused = (
         issue(2026).public_bytes(serialization.Encoding.DER),

@@ -19,6 +19,7 @@ MIB = 1024 * 1024
 DELAY = 0.02
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("host", [BASTION, "rke-cp01"])
 def test_streams_and_exit_code_are_kept_apart(site, host):
     client = site.client()
@@ -52,6 +53,7 @@ def test_a_host_that_refuses_every_session_is_reported(site, monkeypatch):
     assert site.bastion.commands == []
 
 
+@pytest.mark.thorough
 def test_beyond_the_cap_bytes_are_counted_and_dropped(site):
     result = site.run_command(
         site.client(command=30, read_cap_bytes=MIB), f"out {50 * MIB}", BASTION
@@ -64,6 +66,7 @@ def test_the_cap_counts_both_streams_together(site):
     assert (len(result.stdout) + len(result.stderr), result.cut) == (1000, 600)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("command", ["hang", "spin"])
 def test_a_process_that_never_ends_times_out(site, command):
     client = site.logged_in_client(command=2)
@@ -77,6 +80,7 @@ def test_a_process_that_never_ends_times_out(site, command):
     assert client.bastion.connections == 1
 
 
+@pytest.mark.thorough
 def test_a_process_that_times_out_gets_sigterm(site):
     client = site.logged_in_client(command=2)
     assert isinstance(site.run_command(client, "wait-for-signal"), NoResponse)
@@ -110,6 +114,7 @@ def test_an_account_that_may_not_run_commands_is_reported(site):
     assert_no_response(site.run_command(site.client(), "exit 0"), "may not run commands")
 
 
+@pytest.mark.thorough
 def test_at_most_eight_commands_at_once_over_all_hosts(site):
     client = site.client(command=10)
     requests = [
@@ -124,6 +129,7 @@ def test_at_most_eight_commands_at_once_over_all_hosts(site):
     assert len(site.bastion.commands + site.cp01.commands + site.cp02.commands) == len(requests)
 
 
+@pytest.mark.thorough
 def test_waiting_for_a_turn_is_not_counted_against_a_command(site):
     client = site.logged_in_client(parallel_commands=1)
     site.cp01.answers = {f"n{n}": (0, b"", b"") for n in range(5)}
@@ -133,6 +139,7 @@ def test_waiting_for_a_turn_is_not_counted_against_a_command(site):
     assert [type(result) for result in results.values()] == [NoResponse, *[CommandResult] * 5]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("host", [BASTION, "rke-cp01"])
 def test_a_command_takes_two_round_trips(site, host):
     relay = site.behind_relay(Relay(site.bastion.port, delay=DELAY))
@@ -149,6 +156,7 @@ def test_a_traceback_shows_nothing_of_what_was_received():
     assert "hush" not in repr(CommandExecution(None, None, None, 9, _stdout=bytearray(b"hush")))
 
 
+@pytest.mark.thorough
 @given(st.binary(), st.binary(), st.integers(1, 30))
 def test_login_noise_is_separated_from_any_output(login_text, output, size):
     assume(OUTPUT_START_MARKER not in login_text)

@@ -29,6 +29,7 @@ def handshake_failure(request):
     return request.param
 
 
+@pytest.mark.thorough
 def test_a_failed_bastion_handshake_is_retried_after_a_backoff(site, handshake_failure):
     relay = site.behind_relay(Relay(site.bastion.port, greetings=[handshake_failure]))
     # The command's timeout covers the full timeouts of both connection attempts.
@@ -55,6 +56,7 @@ def test_two_failed_handshakes_fail_the_rest_of_the_batch(site, handshake_failur
     assert raw.accepted == 2
 
 
+@pytest.mark.thorough
 def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site, monkeypatch):
     # The clock stands still, so no part of a backoff has passed when the next attempt is due.
     monkeypatch.setattr(connector, "time", Mock(monotonic=lambda: 1000.0))
@@ -83,6 +85,7 @@ def test_a_silent_bastion_times_out_with_the_command(site, greeting):
     assert_no_response(site.run_command(client, "exit 0"), "timed out after 0.4 s")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("forward", "message"),
     [
@@ -110,6 +113,7 @@ def test_an_unreachable_node_does_not_affect_the_others(site, forward, message):
     assert client.bastion.connections == 1
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("greeting", [silent, saying(b"SSH-2.0-OpenSSH_9.2\r\n"), reset])
 def test_a_silent_node_does_not_delay_the_others(site, greeting):
     raw = RawServer([greeting]).start()
@@ -124,6 +128,7 @@ def test_a_silent_node_does_not_delay_the_others(site, greeting):
     raw.stop()
 
 
+@pytest.mark.thorough
 def test_a_bastion_that_freezes_when_a_session_is_opened(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     client = site.logged_in_client(command=0.4)
@@ -135,6 +140,7 @@ def test_a_bastion_that_freezes_when_a_session_is_opened(site):
     )
 
 
+@pytest.mark.thorough
 def test_a_bastion_that_freezes_in_mid_command(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     client = site.logged_in_client(BASTION)
@@ -143,6 +149,7 @@ def test_a_bastion_that_freezes_in_mid_command(site):
     assert_no_response(client.send([request])[request], "timed out after 2 s (`freeze`")
 
 
+@pytest.mark.thorough
 def test_a_peer_that_dies_while_idle_is_detected(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     client = site.client(connect=3)
@@ -157,6 +164,7 @@ def test_a_peer_that_dies_while_idle_is_detected(site):
     assert client.bastion.connections == 2
 
 
+@pytest.mark.thorough
 def test_an_idle_connection_stays_open(site):
     client = site.client(connect=3, command=20)
     result = site.run_command(client, "sleep 7", "rke-cp01")

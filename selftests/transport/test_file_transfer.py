@@ -18,6 +18,7 @@ def copy_site(site, tmp_path):
     return CopySite(site, tmp_path)
 
 
+@pytest.mark.thorough
 def test_a_copy_is_complete_and_private(copy_site):
     copied = copy_site.run()
     assert copy_site.is_complete()
@@ -28,6 +29,7 @@ def test_a_copy_is_complete_and_private(copy_site):
     )
 
 
+@pytest.mark.thorough
 def test_changes_are_announced_before_they_are_sent(copy_site):
     copy_site.run()
     copy = copy_site.copy
@@ -46,6 +48,7 @@ def test_changes_are_announced_before_they_are_sent(copy_site):
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("which", ["bastion", "cp01"])
 def test_a_cut_connection_is_resumed_once(copy_site, which):
     getattr(copy_site, which).cut_after = 1024 * 1024
@@ -55,6 +58,7 @@ def test_a_cut_connection_is_resumed_once(copy_site, which):
     assert copied.sent_bytes >= SIZE
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("cuts", [1, 2])
 def test_a_lost_bastion_connection_is_resumed_once(copy_site, cuts):
     """One disconnect is resumed. A second is an error, and the next run resumes the copy."""
@@ -77,6 +81,7 @@ def test_a_lost_bastion_connection_is_resumed_once(copy_site, cuts):
     assert copy_site.is_complete()
 
 
+@pytest.mark.thorough
 def test_a_copy_with_a_concurrent_writer_is_not_renamed(copy_site):
     def before(request):
         if request == copy_site.copy.build_append_request():
@@ -120,6 +125,7 @@ def test_a_directory_that_cannot_be_created_is_reported(copy_site):
         copy_site.run()
 
 
+@pytest.mark.thorough
 def test_the_timeout_covers_the_whole_copy(copy_site):
     copy_site.replace(copy_site.cp01, "dd", "echo half; exec sleep 30")
     with pytest.raises(TransportError, match="timed out after 4 s \\(the partial copy is kept in"):

@@ -13,6 +13,7 @@ def copy_site(site, tmp_path):
     return CopySite(site, tmp_path)
 
 
+@pytest.mark.thorough
 def test_a_complete_copy_is_left_unchanged(copy_site):
     copy_site.run()
     copy_site.sent.clear()
@@ -28,7 +29,7 @@ def test_a_complete_copy_is_left_unchanged(copy_site):
     assert copy_site.progress[-1][:2] == (SIZE, SIZE)
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("size", [0, 11, SIZE - 1, SIZE, SIZE + 1])
 def test_a_different_file_with_the_same_name_is_backed_up(copy_site, size):
     """Two snapshots of the same second share a name, and usually a size as well."""
@@ -43,7 +44,7 @@ def test_a_different_file_with_the_same_name_is_backed_up(copy_site, size):
     assert (copy_site.folder / f"{NAME}.~1~").stat().st_mode & 0o777 == 0o600
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("existing_size", [0, 1, 1024 * 1024, SIZE - 1, SIZE])
 def test_a_partial_copy_is_resumed(copy_site, existing_size):
     copy_site.put(copy_site.part, copy_site.original.read_bytes()[:existing_size])
@@ -52,7 +53,7 @@ def test_a_partial_copy_is_resumed(copy_site, existing_size):
     assert copy_site.is_complete()
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("existing_size", [1, 1024 * 1024, SIZE, SIZE + 1])
 def test_a_partial_copy_of_another_file_is_replaced(copy_site, existing_size):
     prefix = copy_site.original.read_bytes()[: existing_size - 1]
@@ -67,7 +68,7 @@ def test_a_partial_copy_of_another_file_is_replaced(copy_site, existing_size):
     assert copy_site.other_files == {}
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("renamed", [True, False])
 @pytest.mark.parametrize("older", [b"", b"x" * SIZE])
 def test_a_disconnect_during_the_rename_is_resumed(copy_site, older, *, renamed):
@@ -116,6 +117,7 @@ def test_a_file_without_a_checksum_is_left_unchanged(copy_site, host, tool, scri
     assert copy_site.copy.build_remove_partial_request() not in copy_site.sent
 
 
+@pytest.mark.thorough
 def test_a_sudo_warning_is_ignored(copy_site):
     copy_site.put(copy_site.part, copy_site.original.read_bytes()[:100])
     copy_site.part.chmod(0o600)

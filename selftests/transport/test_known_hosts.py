@@ -87,18 +87,21 @@ def test_the_fingerprint_matches_openssh():
     assert format_fingerprint(b"") == "SHA256:47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU"
 
 
+@pytest.mark.thorough
 @given(st.text())
 def test_no_line_breaks_the_reader(line):
     key = parse_known_hosts_line(line, 7)
     assert key is None or key.line == 7
 
 
+@pytest.mark.thorough
 @given(st.from_regex(r"[a-z0-9.*?!\[\]:-]{1,20}", fullmatch=True), st.text(max_size=20))
 def test_no_pattern_breaks_the_matching(pattern, name):
     key = parse_known_hosts_line(f"{pattern} {KEY}", 1)
     assert key.matches_host(name) in {True, False}
 
 
+@pytest.mark.thorough
 @given(st.from_regex(r"[a-z0-9.]{1,30}", fullmatch=True), st.integers(1, 65535))
 def test_a_plain_or_hashed_name_covers_itself_only(name, port):
     bracketed = f"[{name}]:{port}"

@@ -28,7 +28,6 @@ def test_a_get_sends_the_expected_headers_and_returns_the_body(kube):
     assert b"authorization" not in received.head.lower()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("status", [302, 401, 403, 404, 410, 429, 500, 503])
 def test_every_status_is_returned_and_only_429_is_retried(kube, status):
     extra = "Retry-After: 0\r\nLocation: https://10.72.0.20:6443/elsewhere\r\n"
@@ -56,6 +55,7 @@ def test_a_write_carries_its_document(kube):
     assert types == [False, True, False]
 
 
+@pytest.mark.thorough
 def test_connections_are_pooled_and_concurrency_is_limited(kube):
     all_busy = asyncio.Barrier(8)
 
@@ -90,6 +90,7 @@ def test_a_closed_pooled_connection_is_not_used(kube):
     assert api.accepted == 3
 
 
+@pytest.mark.thorough
 def test_a_write_without_a_response_may_have_been_applied(kube):
     for handler in (saying(b"HTTP/1.1 201 Created\r\nContent-Length: 9\r\n\r\n{"), silent):
         api = kube.serve(handler)
@@ -113,6 +114,7 @@ def test_a_response_beyond_the_cap_is_an_error(kube):
     )
 
 
+@pytest.mark.thorough
 def test_slow_and_endless_responses_time_out(kube):
     async def drip(received):
         await received.write(b"HTTP/1.1 200 OK\r\nContent-Length: 999999\r\n\r\n")

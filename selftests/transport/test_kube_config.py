@@ -204,6 +204,7 @@ def test_the_caller_gets_the_content_but_the_evidence_does_not(kube):
     assert key not in repr(client.pop_evidence()) + repr(config) + repr(read_request)
 
 
+@pytest.mark.thorough
 def test_a_timeout_reading_the_file_also_fails_api_requests(kube):
     kube.site.bastion.behaviours[kube.read_command] = lambda: None
     client = kube.client(command=0.3)

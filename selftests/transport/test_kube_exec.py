@@ -190,6 +190,7 @@ def test_a_server_that_never_closes_after_the_status(kube, monkeypatch):
     assert isinstance(kube.execute(limit=3600), ExecResult)
 
 
+@pytest.mark.thorough
 def test_hangs_and_endless_output_time_out(kube):
     async def hang(received):
         await received.upgrade()
@@ -230,6 +231,7 @@ def test_exec_reuses_a_pooled_connection(kube):
     assert api.accepted == 3
 
 
+@pytest.mark.thorough
 def test_execs_and_reads_share_the_concurrency_limit(kube):
     async def both(received):
         await asyncio.sleep(0.02)

@@ -124,6 +124,7 @@ def test_an_interrupted_process_ends_at_once(kube, waiting_for):
     assert run.returncode == -signal.SIGINT
 
 
+@pytest.mark.thorough
 def test_the_key_is_not_on_disk_after_sigkill(kube, tmp_path):
     api = kube.serve(silent)
     scratch = tmp_path / "scratch"

@@ -149,6 +149,7 @@ def test_a_list_with_too_many_pages_is_an_error():
         fetch_all_pages(pages.fetch, "/api/v1/nodes", CAP)
 
 
+@pytest.mark.thorough
 def test_endless_pages_time_out(kube):
     """A timeout that restarted with each page would leave only the limit on pages to end this."""
     count = 0

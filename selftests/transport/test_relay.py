@@ -26,12 +26,14 @@ def client(tmp_path):
         yield connect()
 
 
+@pytest.mark.thorough
 def test_the_vip_is_tested_from_a_server_that_does_not_hold_it(client, tmp_path):
     assert VIP in client.send_uncached(HostCommand("cp-1", "ip -j -4 addr show", 30)).text
     assert client.send_uncached(ApiGet(VIP, "/readyz", 30)).status == 200
     assert list_hosts_that_ran(tmp_path, RELAY_COMMAND) == ["cp-2"]
 
 
+@pytest.mark.thorough
 def test_a_pooled_connection_leaves_a_server_that_becomes_reserved(client, tmp_path):
     for reserved in ([], [], ["cp-2"]):
         client.bastion.set_reserved_nodes(reserved)

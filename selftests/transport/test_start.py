@@ -4,6 +4,8 @@ import subprocess
 import sys
 import threading
 
+import pytest
+
 from rke2_acceptance.queries.requests import KubeGet
 from selftests.transport.conftest import BASTION
 from selftests.transport.kube_api import assert_no_response, responding_with
@@ -20,6 +22,7 @@ assert config.lookup("host")["user"] == "matched"
 """
 
 
+@pytest.mark.thorough
 def test_slow_imports_are_deferred_and_paramiko_can_still_use_invoke():
     subprocess.run([sys.executable, "-c", SCRIPT], check=True)
 

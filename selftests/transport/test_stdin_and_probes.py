@@ -30,6 +30,7 @@ def test_a_command_that_ignores_stdin_still_has_a_result(site):
     assert result.rc == 3
 
 
+@pytest.mark.thorough
 def test_a_command_that_blocks_stdin_times_out(site):
     assert_no_response(
         run_with_stdin(site, "hold", b"x" * 8 * MIB, limit=3),

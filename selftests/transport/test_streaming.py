@@ -86,6 +86,7 @@ def test_an_interruption_ends_the_command(site, error):
     assert client.bastion.connections == 1
 
 
+@pytest.mark.thorough
 def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site):
     client = site.client(command=1, parallel_commands=1)
     bastion = client.bastion
@@ -95,6 +96,7 @@ def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site):
     assert site.bastion.commands == []
 
 
+@pytest.mark.thorough
 def test_timeouts_and_disconnects_are_reported(site):
     assert_no_response(
         site.logged_in_client(BASTION).stream(command("hang", limit=2), lambda _line: None),
@@ -105,6 +107,7 @@ def test_timeouts_and_disconnects_are_reported(site):
     )
 
 
+@pytest.mark.thorough
 @given(st.lists(st.binary(max_size=30)))
 def test_lines_do_not_depend_on_how_the_bytes_come(pieces):
     lines, single_chunk = LineSplitter(), LineSplitter()

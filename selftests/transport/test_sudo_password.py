@@ -67,6 +67,7 @@ def test_a_custom_check_can_test_that_sudo_requires_a_password(mixed_client):
     assert [result.rc for result in results] == [1, 0, 0]
 
 
+@pytest.mark.thorough
 def test_a_wrong_password_is_tried_once_until_its_file_changes(tmp_path):
     path = write_password(tmp_path, b"not-the-lab-one\n")
     os.utime(path, (0, 0))
@@ -91,6 +92,7 @@ def test_a_password_is_used_without_first_trying_sudo_without_it(tmp_path):
     assert sorted(list_hosts_that_ran(tmp_path, "sudo ")) == list(SERVERS)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_bundled", [False, True])
 def test_without_a_password_each_host_refuses_only_once(tmp_path, is_bundled):
     privileged = [

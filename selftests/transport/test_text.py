@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.transport.errors import format_command, to_printable_line
 
 
+@pytest.mark.thorough
 @given(st.text() | st.binary(), st.integers(0, 50))
 def test_any_text_becomes_one_short_printable_line(remote, cap):
     text = to_printable_line(remote, cap)

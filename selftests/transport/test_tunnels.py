@@ -54,6 +54,7 @@ def test_a_short_silence_times_out_but_keeps_the_connection(site):
     assert bastion.connections == 1
 
 
+@pytest.mark.thorough
 def test_a_long_silence_ends_the_connection(site):
     relay = site.behind_relay(Relay(site.bastion.port))
     bastion = site.link(connect=2)
@@ -75,6 +76,7 @@ def test_a_round_trip_after_a_cut_uses_a_new_connection(site):
     assert bastion.connections == 2
 
 
+@pytest.mark.thorough
 def test_a_stream_that_opens_too_late_is_closed(site):
     opened, ended = threading.Event(), threading.Event()
 

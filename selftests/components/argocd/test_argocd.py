@@ -44,6 +44,7 @@ JSON = st.recursive(
 )
 
 
+@pytest.mark.thorough
 @settings(deadline=None)
 @given(st.text(max_size=60) | JSON.map(json.dumps))
 def test_any_text_parses_or_is_a_parse_error(text):

@@ -212,6 +212,7 @@ def test_the_lab_logs_in_the_same_form_as_the_real_cli(title, faults):
     assert form(lab.err, lab.rc) == form(real.stderr, real.rc)
 
 
+@pytest.mark.thorough
 @given(st.text(), st.text(min_size=1))
 def test_the_fatal_message_is_found_in_any_noise(noise, message):
     as_json = json.dumps({"level": "fatal", "msg": message})
@@ -219,6 +220,7 @@ def test_the_fatal_message_is_found_in_any_noise(noise, message):
     assert find_fatal_message(f'time="now" level=fatal msg={json.dumps(message)}') == message
 
 
+@pytest.mark.thorough
 @given(st.integers(0, 400), st.integers(0, 400))
 def test_a_long_error_never_shows_a_part_of_a_word(before, after):
     word = "https://user:made-up-password@git.example/repo.git"

@@ -24,6 +24,7 @@ VERSION = st.from_regex(
 )
 
 
+@pytest.mark.thorough
 @example(GOOD, "v3.4.8+1a2b3c4", "")
 @given(VERSION, VERSION, st.sampled_from(["", "time=x level=warning msg=y\n", "  \n"]))
 def test_versions_are_parsed_despite_log_noise(client, server, noise):
@@ -72,6 +73,7 @@ SAFE_URLS = [
 ]
 
 
+@pytest.mark.thorough
 @given(
     secret=st.from_regex(r"[A-Za-z0-9]{8,20}", fullmatch=True),
     template=st.sampled_from(
@@ -101,6 +103,7 @@ def test_a_credential_in_a_url_is_never_kept(secret, template):
     assert redacted not in SAFE_URLS
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=60))
 def test_any_url_is_shortened_or_kept(url):
     redacted = redact_url_credential(url)

@@ -51,6 +51,7 @@ def split(lines):
     return parse_manifest_split(run(lines, "grep", "-E", SPLIT_LINES_PATTERN).stdout)
 
 
+@pytest.mark.thorough
 @settings(max_examples=25, deadline=None)
 @given(st.lists(st.sampled_from(["---", API, CRD, NAME, *ALIKE]), max_size=14))
 def test_the_split_agrees_with_the_runbooks_awk(lines):

@@ -193,6 +193,7 @@ def test_an_endless_stream_is_refused(start):
     assert (finding.code, finding.level) == (Aspect.FILE, "FAIL")
 
 
+@pytest.mark.thorough
 @settings(max_examples=150)
 @given(st.integers(0, PAGES - 1), st.integers(0, 900), st.binary(min_size=1, max_size=9))
 def test_a_damaged_database_is_refused_or_keeps_all_its_keys(page, offset, data):
@@ -202,6 +203,7 @@ def test_a_damaged_database_is_refused_or_keeps_all_its_keys(page, offset, data)
     assert verification.findings or len(verification.contents.keys) >= len(WRITES) - 1
 
 
+@pytest.mark.thorough
 @settings(max_examples=150)
 @given(st.integers(-110, 60), st.integers(1, 255))
 def test_a_damaged_archive_is_refused_or_has_the_same_content(offset, mask):
@@ -211,6 +213,7 @@ def test_a_damaged_archive_is_refused_or_has_the_same_content(offset, mask):
     assert verification.findings or verification.digest.sha256 == hashlib.sha256(GOOD).hexdigest()
 
 
+@pytest.mark.thorough
 @settings(max_examples=60)
 @given(st.sampled_from(WRITES[:5]), st.integers(0, 40), st.binary(max_size=30))
 def test_any_stored_value_gives_a_result(write, kept, data):

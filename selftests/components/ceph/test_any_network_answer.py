@@ -3,6 +3,7 @@
 import json
 from contextlib import suppress
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -112,6 +113,7 @@ class TestAnyAnswer(ParserFuzzTests):
     samples = SAMPLES
 
 
+@pytest.mark.thorough
 @quick
 @given(networks=st.lists(st.sampled_from(["192.168.96.0/20", "192.168.0.0/16", "192.168.97.5"])))
 def test_every_route_into_the_ceph_network_is_reported(networks):

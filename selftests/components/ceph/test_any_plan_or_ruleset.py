@@ -40,6 +40,9 @@ from selftests.components.fuzzing import replace_random_json_value
 from selftests.components.gate_runner import get_check_verdict
 from selftests.lab.world import world_at
 
+pytestmark = pytest.mark.thorough
+
+
 PLAN = tofu.build_plan_document(world_at("f"))
 RULES = json.loads(
     ruleset_text(
@@ -71,7 +74,6 @@ def test_any_plan(data):
         json.dumps(summarize_tofu_plan(plan, CLUSTER))
 
 
-@pytest.mark.thorough
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())
 def test_any_ruleset(data):

@@ -93,7 +93,7 @@ DOCUMENTS = st.recursive(
 ).map(json.dumps)
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("parse", PARSERS)
 @settings(max_examples=60, deadline=None)
 @given(text=LINES | DOCUMENTS)

@@ -19,7 +19,6 @@ def remove_app_labels(world):
         pod["metadata"]["labels"].pop("k8s-app", None)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("change", "message"),
     [

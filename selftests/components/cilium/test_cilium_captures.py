@@ -31,7 +31,6 @@ def healthy_but(error, rc):
     return Reply(json.dumps(report), f"status check failed: [{error}]" * rc, rc)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("title", "verdict", "cause"),
     [

@@ -54,7 +54,6 @@ def test_unusable_port_probe_output_is_inconclusive(world, reply):
     expect(world, "E.5", "FAIL")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("probes", "verdict", "message"),
     [

@@ -28,7 +28,6 @@ def problems_for(component, pod, **problems):
     return {component: {pod: {**NO_PROBLEMS, **problems}}}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("changes", "verdict", "message"),
     [

@@ -116,6 +116,7 @@ NETWORKS = st.builds(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=200, deadline=None)
 @given(st.lists(NETWORKS, min_size=6, max_size=6))
 def test_any_two_that_overlap_are_found(networks):

@@ -102,6 +102,7 @@ def test_ipv6_addresses_are_parsed():
     assert action.destination == "cilium-test-1/echo-other-node-b"
 
 
+@pytest.mark.thorough
 @given(st.lists(st.text(max_size=40) | st.sampled_from(PASSED.split("\n")), max_size=20))
 def test_the_parser_accepts_any_line(lines):
     parse_output("\n".join(lines))

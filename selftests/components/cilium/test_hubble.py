@@ -136,6 +136,7 @@ _PARTS = st.sampled_from(
 )
 
 
+@pytest.mark.thorough
 @given(st.dictionaries(_PARTS, VALUES), st.text(max_size=20), st.integers(0, 800))
 def test_any_output_parses_or_is_a_parse_error(part, noise, cut):
     lines = json.dumps({"flow": part | {"source": part}})
@@ -146,6 +147,7 @@ def test_any_output_parses_or_is_a_parse_error(part, noise, cut):
             parse_hubble_status(text)
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=40), st.text(max_size=40))
 def test_names_come_through_as_they_are(pod, namespace):
     event = {"flow": {"destination": {"pod_name": pod, "namespace": namespace}}}

@@ -19,6 +19,7 @@ each_gate = pytest.mark.parametrize("gate", phase_e.GATES, ids=lambda gate: gate
 COMMANDS = {"E.2": (STATUS, status()), "E.7": (LIST, [release()])}
 
 
+@pytest.mark.thorough
 @each_gate
 def test_gate_passes_on_a_healthy_cluster(gate):
     outcome = run_gate(build_cilium_world(), gate.id, standing=BEFORE).expect("PASS", waited=0.0)
@@ -33,7 +34,6 @@ def test_gate_runs_the_queries_that_it_declares(gate, monkeypatch):
     ) == list_declared_queries(gate.id)
 
 
-@pytest.mark.sampled
 @each_gate
 @pytest.mark.parametrize(
     "reply",
@@ -78,7 +78,7 @@ def corrupt_one_response(world, gate, data):
         world.bodies = {chosen: Reply(text)}
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @each_gate
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())

@@ -48,6 +48,7 @@ def test_attempts_are_classified(rc, stderr, expected):
     assert parse_wget_attempt(ExecOutput(rc, "", stderr)).reachability is expected
 
 
+@pytest.mark.thorough
 @given(st.integers(1, 255), st.text(), st.text())
 def test_no_other_failure_counts_as_a_timeout(rc, stdout, stderr):
     attempt = parse_wget_attempt(ExecOutput(rc, stdout, stderr))

@@ -105,6 +105,7 @@ def test_parsers_of_stat_od_df_and_sha256sum():
             parse(text)
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=80))
 def test_any_text_parses_or_raises_parse_error(text):
     for parse in (parse_available_bytes, parse_snapshot_stat, parse_trailer, parse_sha256sum):

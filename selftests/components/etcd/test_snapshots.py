@@ -106,6 +106,7 @@ def test_other_log_lines_name_no_snapshot(stderr):
     assert parse_save(stderr).snapshot is None
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=60))
 def test_any_name_is_read(name):
     parse_snapshot_name(name, "pre-addons-fase6", "rke-cp01")

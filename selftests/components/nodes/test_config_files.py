@@ -144,6 +144,7 @@ def read_config(request, tmp_path, world):
     return read
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("entry", SECRET_ENTRIES.values(), ids=SECRET_ENTRIES)
 def test_a_secret_is_not_kept_and_hides_no_other_key(read_config, entry):
     text = f"{entry}\ncni: none\n{entry.replace('key', 'key2')}\ntls-san: [a, b]\n"
@@ -151,6 +152,7 @@ def test_a_secret_is_not_kept_and_hides_no_other_key(read_config, entry):
     assert read_config(text) == EXPECTED
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("text", READABLE_DOCUMENTS.values(), ids=READABLE_DOCUMENTS)
 def test_wanted_values_are_read_correctly(read_config, text):
     assert read_config(text) == EXPECTED
@@ -182,6 +184,7 @@ FRAGMENTS = [
 ]
 
 
+@pytest.mark.thorough
 @settings(max_examples=150, derandomize=True, deadline=None)
 @given(fragments=st.lists(st.sampled_from(FRAGMENTS), max_size=12))
 def test_the_parser_agrees_with_pyyaml_on_strings(fragments):

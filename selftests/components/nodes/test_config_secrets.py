@@ -95,6 +95,7 @@ def describe_outcome(text):
     return "\n".join(parts)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "templates", [VALID, MISPLACED, INVALID], ids=["valid", "misplaced", "invalid"]
 )

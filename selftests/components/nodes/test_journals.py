@@ -83,6 +83,7 @@ def test_epoch_timestamps_are_parsed():
         parse_epoch_timestamp("today\n")
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=80))
 def test_any_text_is_read_or_refused(text):
     for parse in (parse_journal, parse_pod_log):
@@ -90,6 +91,7 @@ def test_any_text_is_read_or_refused(text):
             parse(text)
 
 
+@pytest.mark.thorough
 def test_a_real_shell_finds_damage_in_what_the_kubelet_rotated(tmp_path):
     directory = tmp_path / "kube-system_etcd-a_1" / "etcd"
     directory.mkdir(parents=True)

@@ -26,7 +26,6 @@ def test_a_healthy_cluster_passes_at_once(gate, node):
     run_gate(build_joined_world(), gate, node).expect("PASS", waited=0.0)
 
 
-@pytest.mark.sampled
 @for_both_gates
 @pytest.mark.parametrize(
     ("break_", "expected_text"),

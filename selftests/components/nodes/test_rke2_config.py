@@ -117,6 +117,7 @@ PARTS = st.lists(
 )
 
 
+@pytest.mark.thorough
 @given(parts=PARTS)
 def test_the_last_plain_key_and_everything_appended_after_it_counts(parts):
     values = merge_rke2_configs(parts)

@@ -62,7 +62,6 @@ def test_another_configuration_file_is_followed(shell):
     assert Startup(CLUSTER, shell).settings(SERVER).values["cni"] == ("cilium",)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "text",
     [
@@ -91,7 +90,6 @@ def test_the_digest_is_that_of_the_value_that_a_yaml_parser_reads(shell, text):
     assert token.password == digest(yaml.safe_load(text)["token"])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("environment", "unit", "config"),
     [
@@ -114,7 +112,6 @@ def test_every_source_of_a_token_gives_the_stored_digest(shell, environment, uni
     assert stored.modified
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "line"),
     [

@@ -105,6 +105,7 @@ FRAGMENTS = [*"\\\"'$%{}=#@:- \t\n\0Ax", START, "/bin/sh", " server ", "--cni", 
 TEXTS = st.lists(st.sampled_from(FRAGMENTS), max_size=20).map("".join)
 
 
+@pytest.mark.thorough
 @settings(max_examples=150, derandomize=True, deadline=None)
 @given(TEXTS, TEXTS)
 def test_any_text_is_parsed_or_refused(command, environment):

@@ -56,7 +56,7 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
     assert f"no pod in kube-system has the label {selector}; next: " in outcome.text[:400]
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @each_gate
 @pytest.mark.parametrize(
     ("status", "expected_text"),
@@ -191,6 +191,7 @@ def test_an_invalid_pod_list_is_unknown(world, gate, body):
     run_gate(world, gate).expect("UNKNOWN", waited=0.0)
 
 
+@pytest.mark.thorough
 @each_gate
 @pytest.mark.parametrize(
     ("part", "key"), [("metadata", "name"), ("spec", "nodeName"), ("status", "reason")]

@@ -114,7 +114,7 @@ def subdirectory_with_a_hidden_change_outside(checkout):
     return Checkout(checkout.path / "ansible", checkout.commits)
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "state",
     [
@@ -216,7 +216,7 @@ def deleted(checkout):
     shutil.rmtree(checkout.path)
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("state", "reason"),
     [

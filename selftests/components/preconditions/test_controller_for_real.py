@@ -68,7 +68,7 @@ def test_an_empty_meta_and_the_older_name_of_the_address(form, tmp_path):
     assert check_hosts_file(tmp_path, LocalClient(), **form) == ("PASS", "")
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("stat", "expected"),
     [

@@ -121,6 +121,7 @@ def test_nothing_is_queried_without_group_vars():
     )
 
 
+@pytest.mark.thorough
 @quick
 @given(st.text())
 def test_any_text_is_parsed_or_rejected(text):

@@ -32,6 +32,7 @@ def with_token(checkout, content=TOKEN, mode=0o600):
     return path
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("content", [TOKEN, TOKEN[:-1], TOKEN.lower(), TOKEN.upper()])
 def test_a_private_token_is_good(content, checkout):
     path = with_token(checkout, content)
@@ -44,7 +45,7 @@ def test_a_private_token_is_good(content, checkout):
     assert check_token(linked_cluster) == ("PASS", "")
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "content",
     [
@@ -127,7 +128,6 @@ def removed_behind_a_graft(checkout):
     checkout.write(".git/info/grafts", f"{checkout.commit('Take it back')} {begin}\n")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "state",
     [
@@ -143,6 +143,7 @@ def test_a_token_that_git_ever_had_is_exposed(state, checkout):
     assert "treat the token as exposed" in outcome[1]
 
 
+@pytest.mark.thorough
 def test_a_directory_named_like_a_glob_does_not_hide_the_token(tmp_path):
     checkout = make_checkout(tmp_path / "[infra]*")
     path = with_token(checkout)

@@ -247,6 +247,7 @@ def test_damage_is_found_although_etcd_s_log_cannot_be_read():
     assert check_journal_clean(read(STARTED, entry("panic: x"), etcd=Reply("")), LIMITS, 0)
 
 
+@pytest.mark.thorough
 def test_truncated_etcd_log_is_inconclusive():
     reply = Reply(ETCD * (8_000_000 // len(ETCD) + 1))
     journal = read(STARTED, etcd=reply)

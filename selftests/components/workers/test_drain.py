@@ -290,6 +290,7 @@ def test_node_without_cordon_or_taints_is_schedulable():
     assert check_node_schedulable(None, NODE) != ()
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=80), st.sampled_from(["failed", "activating", "active"]))
 def test_any_kubectl_output_gives_short_findings(output, active):
     try:

@@ -114,6 +114,7 @@ def test_unreachable_agent_is_unknown():
     assert run_gate(world, "D.1", WORKER).verdict == "UNKNOWN"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("gate", ["D.2", "D2.labels"])
 @pytest.mark.parametrize(
     ("name", "labels", "verdict"),

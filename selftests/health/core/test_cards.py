@@ -1,5 +1,6 @@
 """One card per cause, the most urgent first."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -82,6 +83,7 @@ FINDINGS = st.builds(
 )
 
 
+@pytest.mark.thorough
 @given(st.lists(FINDINGS, max_size=8))
 def test_every_finding_is_on_exactly_one_card_of_at_least_its_level(findings):
     problems = group_by_cause(findings)

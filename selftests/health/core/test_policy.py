@@ -84,6 +84,7 @@ def test_a_failure_on_the_node_of_a_running_drill_names_the_drill_and_advises_no
     assert (other.details, other.fix) == ((), ("start it",))
 
 
+@pytest.mark.thorough
 def test_a_row_is_bounded_and_says_what_it_omits():
     findings = [CRASH.copy_with(where=f"shop/{n}", observed="x" * 10_000) for n in range(5000)]
     recorded = get_findings(Runs().find(*findings))

@@ -48,6 +48,7 @@ def set_line(key, value):
     return fault("config-line", node=SERVER, key=key, text=f"{key}: {value}")
 
 
+@pytest.mark.thorough
 def test_without_evidence_nothing_is_suspected_after_at_most_four_rounds(lab):
     with patch.object(lab.client, "_send_in_parallel", wraps=lab.client._send_in_parallel) as send:
         explanation = examine(lab, fault("start-fails", node=SERVER))
@@ -55,6 +56,7 @@ def test_without_evidence_nothing_is_suspected_after_at_most_four_rounds(lab):
     assert send.call_count <= 4
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("name", "unit"), [(SERVER, "rke2-server"), ("agent-2", "rke2-agent")])
 def test_the_labs_fault_survives_a_restart(lab, name, unit):
     lab.apply(fault("start-fails", node=name, journal=BAD_FLAG))
@@ -75,6 +77,7 @@ def test_a_clean_stop_is_reported_as_that(lab):
     assert not explanation.suspect
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_quorum", [True, False])
 def test_rejoining_is_advised_only_while_the_others_have_quorum(lab, has_quorum):
     peer = {} if has_quorum else fault("etcd-member-down", node="server-3")
@@ -83,6 +86,7 @@ def test_rejoining_is_advised_only_while_the_others_have_quorum(lab, has_quorum)
     assert ("delete its Node" in " ".join(explanation.fix)) is has_quorum
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
@@ -101,6 +105,7 @@ def test_the_host_is_examined_too(lab, change, expected):
     assert expected in " ".join(explanation.examined)
 
 
+@pytest.mark.thorough
 def test_of_fifty_nodes_only_a_few_are_contacted_and_servers_first(lab):
     more = [replace(lab.cluster.workers[0], name=f"more-{number}") for number in range(43)]
     nodes = [*lab.cluster.workers, *more, *lab.cluster.control_planes]
@@ -111,6 +116,7 @@ def test_of_fifty_nodes_only_a_few_are_contacted_and_servers_first(lab):
     assert sum("were not read" in row.examined[0] for row in explanations) == 50 - MAX_NODES
 
 
+@pytest.mark.thorough
 def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
     lab.apply(fault("start-fails", node=SERVER, kubelet=BAD_FLAG))
     step = next(step for step in load_procedure().steps if step.name == "node")

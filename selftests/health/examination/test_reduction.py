@@ -328,6 +328,7 @@ _FORMS = st.one_of(
 )
 
 
+@pytest.mark.thorough
 @settings(max_examples=60, derandomize=True, deadline=None)
 @given(st.lists(_FORMS.map(str.encode) | st.binary(max_size=20), max_size=12))
 def test_any_output_gives_at_most_three_printable_lines(lines):

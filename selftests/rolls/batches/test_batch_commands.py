@@ -38,6 +38,7 @@ def write_inventory(operator, **limits):
     return path
 
 
+@pytest.mark.thorough
 def test_no_wait_exits_1_while_the_first_agent_goes_alone_and_records_no_failure(upgrade):
     upgrade.skip_to(f"reserved {FIRST}")
     events = upgrade.events
@@ -113,7 +114,6 @@ def test_a_roll_with_parallel_1_has_no_settings(tmp_path):
     assert operator.roll.events[0].to_json()["type"] == "opened"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("line", "expected"),
     [

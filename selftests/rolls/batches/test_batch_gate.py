@@ -133,20 +133,21 @@ NOT_FITTING = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("objects", FITTING.values(), ids=FITTING)
 def test_an_agent_fits(lab, objects):
     reserve_agent_2(lab, objects)
     assert ask_for_agent_3(lab) == ""
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(("objects", "expected"), NOT_FITTING.values(), ids=NOT_FITTING)
 def test_an_agent_does_not_fit(lab, objects, expected):
     reserve_agent_2(lab, objects)
     assert expected in ask_for_agent_3(lab)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "objects",
     [app(3, 4, "5=CrashLoopBackOff") + budget(3, 2), app(3, 4, 5) + budget(2, 2)],
@@ -186,7 +187,7 @@ def ask_beside_agent_5(lab, objects, *, is_dead=True, drains=True, **fields):
     return "".join(lab.run_step("next", "agent-3", gates=["next.redundancy"]).failures.values())
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("objects", "expected"), BESIDE_A_DEAD_AGENT.values(), ids=BESIDE_A_DEAD_AGENT
 )
@@ -195,12 +196,14 @@ def test_a_node_is_judged_together_with_a_skipped_one_that_is_down(lab, objects,
     assert expected in failure if expected else failure == ""
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("drains", [False, True])
 def test_the_last_pod_of_an_add_on_stops_only_a_roll_that_would_stop_it(lab, drains):
     objects = list(build_app("kube-system/resolver", want=2, pods=["agent-3", f"agent-{DOWN}"]))
     assert ("kube-system/resolver" in ask_beside_agent_5(lab, objects, drains=drains)) is drains
 
 
+@pytest.mark.thorough
 def test_a_deployment_does_not_excuse_the_stateful_set_of_the_same_name(lab):
     deployment = app(3, DOWN)
     for item in deployment:
@@ -215,6 +218,7 @@ def test_a_skipped_node_that_works_still_provides_its_replica(lab):
     assert ask_beside_agent_5(lab, app(3, 5), is_dead=False) == ""
 
 
+@pytest.mark.thorough
 def test_the_loss_of_one_workload_can_be_accepted(lab):
     objects = app(3, DOWN) + app(3, DOWN, name="other")
     failure = ask_beside_agent_5(lab, objects, accepted={"next.redundancy=shop/web": "announced"})
@@ -222,6 +226,7 @@ def test_the_loss_of_one_workload_can_be_accepted(lab):
     assert "shop/web" not in failure
 
 
+@pytest.mark.thorough
 def test_a_replica_on_a_node_that_is_down_is_no_survivor(lab):
     reserve_agent_2(lab, volume(2, 3, 4))
     lab.apply({"faults": [{"node-dead": {"node": "agent-4"}}]})
@@ -242,12 +247,14 @@ def test_an_agent_that_was_reserved_before_parallel_was_raised_may_have_lost_pod
     assert "would lose 2 pods" in ask_for_agent_3(lab)
 
 
+@pytest.mark.thorough
 def test_a_pod_that_the_drain_has_removed_still_counts(lab):
     reserve_agent_2(lab, app(2, 3, 4, owner="Cluster"))
     lab.apply(lambda world: world.objects.delete("Pod", "shop", "web-0"))
     assert "would lose 2 pods" in ask_for_agent_3(lab)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("agents", "fits"), [((3,), True), ((2, 3, 4), False)])
 def test_accepting_a_budget_does_not_let_a_batch_break_it_further(lab, agents, fits):
     objects = app(*agents) + budget(len(agents), len(agents))

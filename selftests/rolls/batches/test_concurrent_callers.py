@@ -214,7 +214,7 @@ def check_batch(simulation, reserved):
         assert down <= (app.allowed or (len(app.nodes) if app.kind == "ReplicaSet" else 1)), app
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("first_seed", range(0, 16 * SEEDS_PER_CASE, SEEDS_PER_CASE))
 def test_no_order_of_callers_kills_and_failures_breaks_a_rule(cluster, first_seed):
     seen = Counter()

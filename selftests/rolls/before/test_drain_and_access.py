@@ -18,6 +18,7 @@ def change_web(spec):
     return merge("Pod", {"spec": spec}, namespace="default", labels={"app": "web"})
 
 
+@pytest.mark.thorough
 def test_a_budget_that_forbids_the_drain_stops_before_and_its_node(lab):
     lab.apply(WEB, BUDGET, fault("pdb-forbids", label="app=nothing"))
     assert lab.run_step("before", gates=DRAIN_GATES).verdicts == {}
@@ -36,6 +37,7 @@ def test_a_budget_that_forbids_the_drain_stops_before_and_its_node(lab):
     assert not lab.run_step("before", gates=DRAIN_GATES).failures
 
 
+@pytest.mark.thorough
 def test_a_budget_is_accepted_by_its_name(lab):
     lab.apply(WEB, BUDGET)
     for name, verdict in ("default/x*", "FAIL"), ("default/web-stays", "PASS"), ("*/web-*", "PASS"):
@@ -45,6 +47,7 @@ def test_a_budget_is_accepted_by_its_name(lab):
             assert result.verdicts == {f"{step}.budgets": verdict}
 
 
+@pytest.mark.thorough
 def test_pods_must_fit_on_a_node_that_can_run_them(lab):
     def find_problem(*changes):
         lab.apply(*changes)
@@ -61,6 +64,7 @@ def test_pods_must_fit_on_a_node_that_can_run_them(lab):
     assert "no other available node matches" in find_problem(change_web(pinned))
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("namespace", "verdict"), [("shop", "FAIL"), ("kube-system", "PASS")])
 def test_only_an_add_on_may_have_a_replica_that_waits_for_its_node(lab, namespace, verdict):
     labels = {"app": "spread"}
@@ -74,6 +78,7 @@ def test_only_an_add_on_may_have_a_replica_that_waits_for_its_node(lab, namespac
     assert lab.run_step("before", gates=["before.room"]).verdicts == {"before.room": verdict}
 
 
+@pytest.mark.thorough
 def test_a_node_needs_space_for_the_new_images(lab):
     assert lab.run_step("before", gates=["before.disk"]).verdicts == {"before.disk": "PASS"}
     lab.apply(fault("disk-full", host="rke-platform02", bytes=2**31))
@@ -84,6 +89,7 @@ def test_a_node_needs_space_for_the_new_images(lab):
     assert lab.run_step("before", gates=["before.disk"]).verdicts == {"before.disk": "UNKNOWN"}
 
 
+@pytest.mark.thorough
 def test_the_disk_of_a_dead_agent_is_unknown_until_it_is_accepted(lab):
     lab.apply(fault("host-down", host="rke-platform02"))
     result = lab.run_step("before", gates=["before.disk"])

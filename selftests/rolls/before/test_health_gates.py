@@ -68,12 +68,9 @@ def test_an_accepted_failure_passes_both_steps_but_a_new_one_fails_after(lab):
     "changes",
     [
         [fault("etcd-alarm")],
-        pytest.param([fault("etcd-quorum-lost")], marks=pytest.mark.thorough),
-        pytest.param([fault("etcd-alarm", alarm="CORRUPT")], marks=pytest.mark.thorough),
-        pytest.param(
-            [fault("host-down", host=host) for host in ("rke-cp02", "rke-cp03")],
-            marks=pytest.mark.thorough,
-        ),
+        [fault("etcd-quorum-lost")],
+        [fault("etcd-alarm", alarm="CORRUPT")],
+        [fault("host-down", host=host) for host in ("rke-cp02", "rke-cp03")],
     ],
 )
 def test_alarms_and_lost_quorum_are_neither_accepted_nor_waived(lab, changes):
@@ -161,6 +158,7 @@ def test_the_old_version_in_the_inventory_is_only_a_note(lab):
     assert f"`versions: rke2` to {TARGET}" in notes[0]
 
 
+@pytest.mark.thorough
 def test_a_roll_calls_a_health_check_for_one_node_or_for_the_cluster(lab):
     first, second = lab.cluster.nodes[:2]
     context = lab.build_context()

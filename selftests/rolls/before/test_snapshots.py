@@ -15,6 +15,9 @@ from selftests.components.backup.builder import compress, overwrite
 from selftests.health.harness import fault, reply
 from selftests.rolls.harness import TARGET
 
+pytestmark = pytest.mark.thorough
+
+
 GATES = ["before.snapshot", "before.snapshot-copy"]
 PAGES = b"snapshot" * 128
 CONTENT = PAGES + hashlib.sha256(PAGES).digest()
@@ -107,7 +110,6 @@ def test_the_age_is_measured_by_the_clock_of_the_node(lab):
     assert "no longer exists" in run_next().failures["next.snapshot"]
 
 
-@pytest.mark.thorough
 def test_without_a_bastion_the_copy_is_on_another_node(start_lab):
     lab = start_lab("load-balancer")
     name = save(lab, "server-1")
@@ -146,7 +148,6 @@ def test_an_upload_to_s3_counts_if_its_size_matches(lab, size, failures):
     assert list(check(lab).failures) == failures
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "change",
     [fault("node-upgraded", version=TARGET, node="rke-cp01"), fault("host-down", host="rke-cp01")],
@@ -204,7 +205,6 @@ def test_a_started_roll_keeps_its_snapshot_and_ends_with_a_new_one(lab):
     assert lab.run_step("after", gates=gates).verdicts == {gates[0]: "PASS"}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("example", [None, "single-server", "split-roles", "hardened"])
 def test_the_advice_makes_the_gates_pass(start_lab, example):
     lab = start_lab(example)
@@ -219,7 +219,6 @@ def test_the_advice_makes_the_gates_pass(start_lab, example):
     assert not check(lab).failures
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("asks", [False, True])
 def test_the_advice_to_copy_supplies_the_sudo_password(lab, tmp_path, asks):
     password = tmp_path / "sudo password"

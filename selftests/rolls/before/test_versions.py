@@ -76,6 +76,7 @@ def test_a_roll_can_be_resumed_after_its_last_node():
     assert not list(_check_target(target, {"a": target}, is_opening=False))
 
 
+@pytest.mark.thorough
 def test_wrong_versions_stop_at_their_own_gates(lab):
     def run(target):
         lab.create_roll(target=target)
@@ -91,6 +92,7 @@ def test_wrong_versions_stop_at_their_own_gates(lab):
     assert run("v1.37.0+rke2r1").verdicts["before.target"] == "UNKNOWN"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("etcd", "target", "verdict"),
     [("3.5.9", "34", "FAIL"), ("3.5.26", "34", "PASS"), ("3.5.9", "33", "PASS")],
@@ -102,6 +104,7 @@ def test_etcd_must_be_recent_before_3_6(lab, etcd, target, verdict):
     assert result.verdicts == {"before.etcd-version": verdict}
 
 
+@pytest.mark.thorough
 def test_a_removed_api_is_reported_with_the_uptime_of_its_server(lab):
     started = f"process_start_time_seconds {time.time() - 3.5 * 86400:.9e}\n"
     lab.apply(reply("rke-cp02", "deprecated_apis", REMOVED + started))
@@ -114,6 +117,7 @@ def test_a_removed_api_is_reported_with_the_uptime_of_its_server(lab):
     assert "endpoints" not in message
 
 
+@pytest.mark.thorough
 def test_metrics_that_were_cut_off_are_inconclusive(lab):
     lab.apply(reply("rke-cp02", "deprecated_apis", REMOVED))
     verdicts = lab.run_step("before", gates=["before.removed-apis"]).verdicts

@@ -5,6 +5,9 @@ import pytest
 from rke2_acceptance.cli.rolls import to_pytest_arguments
 from selftests.session.suite import WETOPI, log_lines, suite
 
+pytestmark = pytest.mark.thorough
+
+
 BEFORE = "maintenance before restart agent-1 --network"
 NAMESPACE = "rke2-acceptance-network-killed"
 
@@ -13,7 +16,6 @@ def blocked(node):
     return {"faults": [{"overlay-blocked": {"node": node}}]}
 
 
-@pytest.mark.thorough
 @pytest.mark.extended
 def test_a_changed_node_whose_overlay_port_is_blocked_fails(player, tmp_path):
     story = {
@@ -33,7 +35,6 @@ def test_a_changed_node_whose_overlay_port_is_blocked_fails(player, tmp_path):
     assert all(f"remove {name}" in done for name in made)
 
 
-@pytest.mark.thorough
 @pytest.mark.extended
 def test_after_tests_the_nodes_that_the_roll_has_not_changed_too(player, tmp_path):
     story = {
@@ -47,7 +48,6 @@ def test_after_tests_the_nodes_that_the_roll_has_not_changed_too(player, tmp_pat
     player.play(story, tmp_path)
 
 
-@pytest.mark.thorough
 def test_the_pods_of_a_killed_test_are_no_workloads_and_go_before_the_node(player, tmp_path):
     labels = {
         "app.kubernetes.io/managed-by": "rke2-acceptance",

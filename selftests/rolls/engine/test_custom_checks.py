@@ -9,6 +9,9 @@ import pytest
 from selftests.rolls.engine.test_roll_commands import BEFORE, Operator
 from selftests.session.suite import WETOPI, log_lines
 
+pytestmark = pytest.mark.thorough
+
+
 PASSING = "def test_ok():\n    pass\n"
 
 
@@ -99,7 +102,6 @@ def test_checks_are_retried_with_new_fixtures_and_recorded_once(workstation):
     assert str(workstation.checks) not in stored
 
 
-@pytest.mark.thorough
 def test_a_failing_check_releases_no_node_until_it_is_accepted(workstation):
     workstation.write(test_db="def test_standby(next_node):\n    assert not next_node, 'alone'\n")
     workstation.run(BEFORE, workstation.option)
@@ -110,7 +112,6 @@ def test_a_failing_check_releases_no_node_until_it_is_accepted(workstation):
     workstation.run("upgrade next", "--accept=next.checks=test_db.py::test_standby: it is idle")
 
 
-@pytest.mark.thorough
 def test_another_workstation_needs_the_same_files(workstation, tmp_path):
     workstation.write(test_db=f"import helper\n{PASSING}", helper="")
     workstation.run(BEFORE, f"{workstation.option}/test_db.py")
@@ -127,7 +128,6 @@ def test_another_workstation_needs_the_same_files(workstation, tmp_path):
     workstation.run("upgrade next", **other)
 
 
-@pytest.mark.thorough
 def test_lost_checks_stop_the_roll_until_before_drops_them(workstation):
     workstation.write(test_db=PASSING)
     inventory = workstation.inventory.read_text()
@@ -151,7 +151,6 @@ def body(statement, arguments=""):
     return f"import pytest, sys\ndef test_it({arguments}):\n    {statement}\n"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
@@ -181,7 +180,6 @@ def test_a_check_that_cannot_decide_is_unknown(workstation, files, expected):
     assert workstation.operator.roll is None
 
 
-@pytest.mark.thorough
 def test_an_interrupt_names_the_check_and_tears_its_fixtures_down(workstation):
     conftest = (
         "import pathlib, pytest\n@pytest.fixture(scope='session', autouse=True)\n"

@@ -179,6 +179,7 @@ def test_no_other_selection_runs_a_gate_of_a_roll(tmp_path, arguments, expected)
     assert (ended.status, expected in ended.text) == (4, True), ended.text
 
 
+@pytest.mark.thorough
 def test_the_gates_of_a_roll_are_collected_only_for_their_step():
     assert "tests/roll" not in suite("--collect-only", "-q", "-m", "not drill").text
     listed = suite("--collect-only", "-q", "-m", "upgrade_node").text

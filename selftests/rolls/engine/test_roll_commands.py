@@ -15,6 +15,9 @@ from rke2_acceptance.rolls.state import replay_events
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, begin, environment, log_lines
 
+pytestmark = pytest.mark.thorough
+
+
 BEFORE = "upgrade before --to=v1.36.4+rke2r1"
 RESTART = "maintenance before restart rke-cp01 rke-cp02"
 
@@ -84,7 +87,6 @@ def pass_all(operator):
     operator.skip_to(*(f"node-passed {name}" for name in operator.roll.nodes))
 
 
-@pytest.mark.thorough
 def test_a_second_upgrade_in_one_log_inherits_nothing(upgrade):
     first_id = upgrade.roll.id
     upgrade.run("upgrade node rke-cp01")
@@ -104,7 +106,6 @@ def test_a_second_upgrade_in_one_log_inherits_nothing(upgrade):
     assert [step["step"] for step in lines[0]["graph"]] == ["before", "next", "node", "after"]
 
 
-@pytest.mark.thorough
 def test_a_server_that_fails_after_the_others_have_passed_blocks_after(upgrade):
     pass_all(upgrade)
     upgrade.run("upgrade node rke-cp01", first="fail(roll)", status=1)
@@ -114,7 +115,6 @@ def test_a_server_that_fails_after_the_others_have_passed_blocks_after(upgrade):
     upgrade.run("upgrade after")
 
 
-@pytest.mark.thorough
 def test_one_roll_is_open_and_before_resumes_it_with_its_baseline(upgrade):
     roll_id = upgrade.roll.id
     assert "One roll is open" in upgrade.run("upgrade before --to=v1.36.5+rke2r1", status=4)
@@ -133,7 +133,6 @@ def test_abandon_works_without_the_api_and_says_what_it_could_not_do(upgrade):
     assert upgrade.roll.events[-1].data == {"reason": "the window has closed"}
 
 
-@pytest.mark.thorough
 def test_only_one_of_two_pipelines_gets_the_node(upgrade):
     # Both have read the state before either reserves.
     waits = [
@@ -147,7 +146,6 @@ def test_only_one_of_two_pipelines_gets_the_node(upgrade):
     assert upgrade.events == ["opened", "reserved rke-cp01"]
 
 
-@pytest.mark.thorough
 def test_next_writes_only_the_name_to_stdout(upgrade):
     def run_next():
         settings = {"root": str(upgrade.root), "identity": "1", "first": ""}
@@ -168,7 +166,6 @@ def test_next_writes_only_the_name_to_stdout(upgrade):
     assert run_next() == ""
 
 
-@pytest.mark.thorough
 def test_a_playbook_goes_on_after_watch_has_completed_the_roll(upgrade):
     pass_all(upgrade)
     upgrade.skip_to("completed rke-cp01", data={"by_watch": True})
@@ -176,7 +173,6 @@ def test_a_playbook_goes_on_after_watch_has_completed_the_roll(upgrade):
     upgrade.run("upgrade next rke-cp01", status=4)
 
 
-@pytest.mark.thorough
 def test_another_workstation_continues_the_roll(upgrade):
     upgrade.skip_to("reserved rke-cp01")
     assert "--resume" in upgrade.run("upgrade next rke-cp01", status=1)
@@ -205,7 +201,6 @@ def test_node_waits_for_a_bastion_that_reboots_before_the_pass_is_stored(upgrade
 BREAK_LOG = "run.ledger.path.unlink(); run.ledger.path.mkdir()"
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("line", "settings", "status", "expected"),
     [
@@ -225,7 +220,6 @@ def test_a_step_that_was_not_decided_changes_nothing(upgrade, line, settings, st
     assert upgrade.events == ["opened"]
 
 
-@pytest.mark.thorough
 def test_a_stop_file_or_a_lock_stops_the_roll_but_its_own_lock_does_not(upgrade):
     (upgrade.state / "STOP").write_text("wait for me")
     assert "wait for me" in upgrade.run("upgrade next", status=1)
@@ -237,7 +231,6 @@ def test_a_stop_file_or_a_lock_stops_the_roll_but_its_own_lock_does_not(upgrade)
     upgrade.run("upgrade next")
 
 
-@pytest.mark.thorough
 def test_an_inventory_with_other_nodes_is_refused(upgrade):
     inventory = upgrade.root / "renamed.yaml"
     inventory.write_text(Path(WETOPI).read_text().replace("rke-platform03", "rke-platform09"))
@@ -245,7 +238,6 @@ def test_an_inventory_with_other_nodes_is_refused(upgrade):
     assert "lacks rke-platform03 and adds rke-platform09" in text
 
 
-@pytest.mark.thorough
 def test_an_acceptance_covers_only_its_object_and_stays_visible(operator):
     accept = "--accept=before.first=ns/a: it is like that by design"
     operator.run(RESTART, accept, first="fail(roll, 'ns/a', 'ns/b')", status=1)
@@ -256,7 +248,6 @@ def test_an_acceptance_covers_only_its_object_and_stays_visible(operator):
     assert "cannot be accepted" in operator.run(RESTART, "--accept=before.second: no", status=4)
 
 
-@pytest.mark.thorough
 def test_a_damaged_state_is_reported_and_the_printed_repair_works(upgrade):
     upgrade.skip_to("reserved rke-cp01")
     (upgrade.state / "roll" / "00000002.json").write_text("")

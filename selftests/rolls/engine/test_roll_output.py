@@ -40,6 +40,7 @@ def test_a_before_that_fails_names_no_roll(tmp_path):
     assert operator.run(BEFORE).count(operator.roll.id)
 
 
+@pytest.mark.thorough
 def test_a_node_out_of_turn_is_not_told_to_start_no_node(tmp_path):
     operator = Operator(tmp_path)
     operator.run(BEFORE)

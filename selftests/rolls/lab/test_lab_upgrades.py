@@ -126,6 +126,7 @@ async def send(lab, **message):
         await handle(lab.world, message)
 
 
+@pytest.mark.thorough
 def test_the_next_process_sees_the_same_cluster(tmp_path):
     async def describe(lab):
         live, node = LiveWorld(lab.world), lab.world.objects.peek("Node", "", "rke-platform01")
@@ -152,6 +153,7 @@ def test_the_next_process_sees_the_same_cluster(tmp_path):
     assert all(first[0].values())
 
 
+@pytest.mark.thorough
 def test_the_inventory_states_the_new_version_once_every_node_runs_it(tmp_path):
     async def upgrade(lab):
         await send(lab, upgrade=lab.layout.nodes[0].name, version=NEW)
@@ -179,6 +181,7 @@ def test_a_restart_does_not_repair_the_faults_of_a_scenario(tmp_path):
     assert run_labs(tmp_path, change, scenario=scenario) == [(NEW, False)]
 
 
+@pytest.mark.thorough
 def test_only_one_of_two_running_labs_creates_a_file_of_the_roll(tmp_path):
     directory = "~/.rke2-acceptance/lab/roll"
 

@@ -9,6 +9,9 @@ from rke2_acceptance.rolls.events import EventType
 from selftests.health.harness import fault
 from selftests.rolls.maintenance.maintenance_lab import open_maintenance
 
+pytestmark = pytest.mark.thorough
+
+
 SERVERS = ["rke-cp01", "rke-cp02", "rke-cp03"]
 SERVER, AGENT = "rke-cp01", "rke-platform01"
 DROP_INS = "/etc/rancher/rke2/config.yaml.d"
@@ -22,7 +25,6 @@ def write_file(name, path, text):
     return lambda world: world.hosts[name].files.add_file(path, text.encode(), 0o600)
 
 
-@pytest.mark.thorough
 def test_a_restart_needs_a_new_process_with_the_configured_arguments(tmp_path):
     with open_maintenance(tmp_path, "restart", [SERVER]) as roll:
         roll.reserve(SERVER)
@@ -46,7 +48,6 @@ def test_a_restart_needs_a_new_process_with_the_configured_arguments(tmp_path):
         assert not any(b"hunter2" in output or b"K10" in output for output in outputs)
 
 
-@pytest.mark.thorough
 def test_a_change_counts_from_the_reservation_or_else_from_the_opening(tmp_path):
     with open_maintenance(tmp_path, "restart", [AGENT]) as roll:
         assert "node.restarted" in roll.find_failures("node", AGENT, "node.restarted")
@@ -82,7 +83,6 @@ def test_a_restart_must_not_activate_another_version(tmp_path):
         assert "the kubelet reports `v1.37.0+rke2r1`" in failures["node.same-version"]
 
 
-@pytest.mark.thorough
 def test_a_restart_is_not_a_reboot(tmp_path):
     with open_maintenance(tmp_path, "reboot", [AGENT]) as roll:
         roll.reserve(AGENT)
@@ -92,7 +92,6 @@ def test_a_restart_is_not_a_reboot(tmp_path):
         roll.require_pass("node", AGENT)
 
 
-@pytest.mark.thorough
 def test_every_service_must_serve_a_new_certificate_of_the_same_ca(tmp_path):
     def find_problem():
         return roll.find_failures("node", SERVER, "node.certificates")["node.certificates"]
@@ -114,7 +113,6 @@ def test_every_service_must_serve_a_new_certificate_of_the_same_ca(tmp_path):
         assert "the CAs are not the ones from before" in find_problem()
 
 
-@pytest.mark.thorough
 def test_the_server_that_rotated_the_key_goes_first_and_the_others_follow(tmp_path):
     def find_problem(name):
         return roll.find_failures("next", name, "next.key-rotated")["next.key-rotated"]
@@ -137,7 +135,6 @@ def test_the_server_that_rotated_the_key_goes_first_and_the_others_follow(tmp_pa
         assert "cannot read the re-encrypted Secrets" in failures["node.encryption-key"]
 
 
-@pytest.mark.thorough
 def test_no_server_restarts_while_secrets_are_re_encrypted(tmp_path):
     with open_maintenance(tmp_path, "encryption-key", SERVERS, fault("reencryption-hangs")) as roll:
         roll.act("next")
@@ -149,7 +146,6 @@ def test_no_server_restarts_while_secrets_are_re_encrypted(tmp_path):
         assert "next.key-rotated" in roll.find_failures("next", SERVER, resume=True)
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("kind", ["restart", "reboot", "certificates", "encryption-key"])
 def test_a_good_roll_passes_with_split_roles_and_other_paths(tmp_path, kind):
     names = ["api-1", "etcd-2", "api-2", *(["agent-1"] if kind != "encryption-key" else [])]

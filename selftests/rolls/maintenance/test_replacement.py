@@ -77,6 +77,7 @@ def test_a_rebuilt_server_starts_only_with_the_settings_of_this_cluster(tmp_path
         assert list(roll.find_failures("next", FIRST, *gates)) == ["next.join-settings"]
 
 
+@pytest.mark.thorough
 def test_leftovers_and_a_new_host_key_keep_a_rebuilt_server_from_starting(tmp_path):
     faults = map(
         fault, ("member-left-over", "node-password-left-over", "rebuilt-with-new-host-key")

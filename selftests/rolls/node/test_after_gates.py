@@ -44,7 +44,7 @@ FAULTS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(("change", "gate", "cause"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_keeps_the_roll_open(lab, change, gate, cause):
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": dict(CLAIM)}
@@ -66,6 +66,7 @@ def test_labels_that_change_by_design_are_ignored(lab):
     assert_passed(lab.run_step("after", gates=["after.labels"]))
 
 
+@pytest.mark.thorough
 def test_a_label_may_move_to_another_node_but_not_vanish(lab):
     def label(name, value):
         return merge("Node", {"metadata": {"labels": {"example.com/egress": value}}}, name=name)
@@ -78,6 +79,7 @@ def test_a_label_may_move_to_another_node_but_not_vanish(lab):
     assert_passed(lab.run_step("after", gates=["after.labels"]))
 
 
+@pytest.mark.thorough
 def test_the_baseline_is_small_and_is_kept_when_the_roll_is_resumed(lab):
     lab.open_roll()
     recorded = json.dumps(lab.baseline)

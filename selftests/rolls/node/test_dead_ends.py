@@ -13,6 +13,8 @@ from selftests.rolls.harness import serve_roll
 from selftests.rolls.node.steps import AGENT, FIRST, SECOND, assert_passed, assert_stopped, upgraded
 from selftests.rolls.node.test_node_gates import MANIFESTS, OLD
 
+pytestmark = pytest.mark.thorough
+
 
 def pin_images_by_digest(world):
     files = world.hosts[FIRST].files
@@ -39,7 +41,6 @@ def test_a_node_that_is_down_is_reported_with_the_option_that_skips_it(lab):
     assert_stopped(result, "next.nodes", f"--skip='{AGENT}: REASON'")
 
 
-@pytest.mark.thorough
 def test_one_of_two_members_is_repaired_only_while_it_alone_keeps_the_api_down(tmp_path):
     hardened = load_example("hardened")
     first, second, *_ = hardened.control_planes

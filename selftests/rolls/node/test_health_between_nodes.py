@@ -97,7 +97,7 @@ def test_every_health_check_has_a_fault_or_a_reason_to_have_none():
     assert sorted([*FAULTS, *EXCEPTIONS]) == sorted(check.id for check in CHECKS)
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("check", FAULTS)
 def test_a_new_failure_stops_the_next_node(lab, check):
     lab.apply(FAULTS[check])
@@ -107,6 +107,7 @@ def test_a_new_failure_stops_the_next_node(lab, check):
     assert any(code in result.failures["next.health"] for code in codes), result.failures
 
 
+@pytest.mark.thorough
 def test_the_activity_of_users_does_not(lab):
     lab.apply(*ACTIVITY.values())
     assert_passed(check_health(lab))
@@ -132,6 +133,7 @@ def test_an_agent_is_checked_before_and_after_its_own_turn(lab):
     assert_stopped(check_health(lab, name=OTHER_AGENT), "next.health", "H12.unsynchronized")
 
 
+@pytest.mark.thorough
 def test_what_the_roll_repairs_is_excused_only_until_that_node_has_changed(lab):
     lab.apply(fault("certificates-end", node=SECOND))
     assert_passed(check_health(lab))

@@ -39,7 +39,7 @@ FAULTS = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(("change", "gate", "cause"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_stops_the_second_server(lab, change, gate, cause):
     lab.open_roll()
@@ -50,6 +50,7 @@ def test_a_fault_stops_the_second_server(lab, change, gate, cause):
     assert "restore" not in result.failures[gate]
 
 
+@pytest.mark.thorough
 def test_an_agent_waits_for_what_the_servers_really_run(lab):
     lab.open_roll()
     pass_nodes(lab, FIRST, SECOND)
@@ -65,6 +66,7 @@ def list_contacted_agents(lab, step, node=None, **options):
     return hosts & {agent.name for agent in lab.cluster.workers}
 
 
+@pytest.mark.thorough
 def test_only_after_logs_in_to_untouched_agents(lab):
     lab.open_roll()
     assert list_contacted_agents(lab, "next", FIRST) == set()
@@ -79,12 +81,14 @@ def test_health_between_nodes_logs_in_to_no_untouched_agent(lab):
     assert list_contacted_agents(lab, "next", FIRST, gates=["next.health"]) == set()
 
 
+@pytest.mark.thorough
 def test_an_untouched_agents_lease_is_judged_by_its_own_clock_if_it_looks_stale(lab):
     lab.open_roll()
     lab.apply(fault("clock-skew", host=AGENT, seconds=-600))
     assert list_contacted_agents(lab, "next", FIRST, gates=["next.nodes"]) == {AGENT}
 
 
+@pytest.mark.thorough
 def test_an_untouched_agent_with_a_stale_lease_stops_the_roll(lab):
     lab.open_roll()
     lab.apply(fault("lease-stale", node=AGENT))
@@ -106,6 +110,7 @@ def claim(uid, phase, volume):
     return lambda world: world.objects.put(item)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "verdict"),
     [
@@ -133,6 +138,7 @@ def test_health_lets_a_new_claim_be_pending(lab, phase, verdict):
     assert result.verdicts == {"next.health": verdict}, result.failures
 
 
+@pytest.mark.thorough
 def test_another_api_server_must_be_ready(lab):
     lab.open_roll()
     lab.apply(reply(SECOND, "6443/readyz", "[-]etcd failed\n500"))
@@ -141,6 +147,7 @@ def test_another_api_server_must_be_ready(lab):
     assert_stopped(lab.run_step("next", FIRST, gates=["next.api"]), "next.api", "failing etcd")
 
 
+@pytest.mark.thorough
 def test_only_a_resumed_or_replaced_node_may_be_broken(lab):
     lab.open_roll()
     lab.record(EventType.RESERVED, THIRD)
@@ -160,6 +167,7 @@ def test_only_a_resumed_or_replaced_node_may_be_broken(lab):
     assert_passed(lab.run_step("next", THIRD, gates=result.verdicts))
 
 
+@pytest.mark.thorough
 def test_resume_excuses_nothing_for_a_node_that_has_not_begun(lab):
     lab.open_roll()
     lab.apply(fault("node-not-ready", node=AGENT))
@@ -187,6 +195,7 @@ def test_an_outage_is_expected_below_three_members(servers, reason):
     assert explain_outage(cluster, cluster.workers[0]) is None
 
 
+@pytest.mark.thorough
 def test_an_accepted_node_hides_no_other_problem(lab):
     lab.open_roll()
     lab.record(EventType.BEFORE_PASSED, accepted={f"next.nodes={AGENT}": "its disk is broken"})

@@ -15,6 +15,9 @@ from selftests.health.harness import fault, merge, reply
 from selftests.rolls.harness import TARGET, serve_roll
 from selftests.rolls.node.steps import AGENT, FIRST, SECOND, assert_passed, assert_stopped, upgraded
 
+pytestmark = pytest.mark.thorough
+
+
 OLD = "v1.36.3+rke2r1"
 OLD_IMAGE = "rancher/hardened-kubernetes:v1.36.4-rke2r1-build20260820"
 MANIFESTS = "/var/lib/rancher/rke2/agent/pod-manifests"
@@ -68,7 +71,6 @@ FAULTS = {
 }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("changes", "gate", "cause"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_is_stopped_at_its_gate(lab, changes, gate, cause):
     lab.open_roll()
@@ -191,7 +193,6 @@ def test_one_interruption_starts_the_settling_again(lab):
     assert later_samples
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("example", [None, "single-server", "hardened", "split-roles"])
 def test_a_good_upgrade_passes(tmp_path, example):
     with serve_roll(tmp_path, example) as lab:

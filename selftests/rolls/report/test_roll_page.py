@@ -96,6 +96,7 @@ def list_slots(value):
         yield from list_slots(value[key])
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(3))
 def test_malformed_fields_break_no_output_and_are_escaped(seed):
     chance, lines = random.Random(seed), build_long_roll(NODES[:2]).complete(NODES[:2]).lines

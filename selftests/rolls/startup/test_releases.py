@@ -60,6 +60,7 @@ def test_the_path_to_a_target(current, target, steps):
     assert path == [str(version(step)) for step in (*steps, target)]
 
 
+@pytest.mark.thorough
 def test_every_step_of_every_path_is_allowed():
     known = [row.first for row in RELEASES.releases]
     for start, target in ((a, b) for a in known for b in known if a < b):

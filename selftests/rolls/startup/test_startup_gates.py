@@ -285,7 +285,7 @@ HEALTHY = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("case", BROKEN)
 def test_a_server_that_would_not_start_is_stopped(lab, case):
     changes, gate, phrase = BROKEN[case]
@@ -299,7 +299,7 @@ def test_a_server_that_would_not_start_is_stopped(lab, case):
     assert "not-the-right-one" not in result.failures[f"next.{gate}"]
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("case", HEALTHY)
 def test_a_healthy_server_may_go(lab, case):
     lab.create_roll(target=NEXT_MINOR)
@@ -307,7 +307,7 @@ def test_a_healthy_server_may_go(lab, case):
     assert not run_next(lab).failures
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("text", "gate"),
     [
@@ -332,6 +332,7 @@ def test_what_an_agent_needs(lab, text, gate):
     assert list(run_next(lab, "agent-1").failures) == ([f"next.{gate}"] if gate else [])
 
 
+@pytest.mark.thorough
 def test_a_syntax_error_is_shown_only_by_file_and_line(lab):
     lab.apply(drop_in('debug: true\netcd-s3-secret-key: "hunter2hunter2\ncni: canal\n'))
     lab.create_roll(RollKind.REBOOT)
@@ -342,6 +343,7 @@ def test_a_syntax_error_is_shown_only_by_file_and_line(lab):
     assert "hunter2" not in str(result.failures)
 
 
+@pytest.mark.thorough
 def test_a_file_that_cannot_be_checked_is_accepted_only_by_its_nodes_name(lab):
     lab.apply(drop_in("#" * 300_000))
     for name, verdict in ("before.rejoin", "UNKNOWN"), ("before.rejoin=server-2", "PASS"):
@@ -349,6 +351,7 @@ def test_a_file_that_cannot_be_checked_is_accepted_only_by_its_nodes_name(lab):
         assert run_next(lab).verdicts["next.rejoin"] == verdict
 
 
+@pytest.mark.thorough
 def test_pending_changes_are_shown_without_the_values_of_arguments(lab):
     lab.apply(*everywhere("kube-apiserver-arg: [x=hunter2]\ndisable: [rke2-traefik]\nunknown: 1\n"))
     context = lab.build_context("before.configuration")
@@ -367,6 +370,7 @@ def test_a_server_url_that_does_not_answer_only_warns(lab):
     assert "port 9345 of 192.0.2.99, could not be reached" in context.facts["remarks"][0]
 
 
+@pytest.mark.thorough
 def test_protected_kernel_parameters_must_survive_a_reboot(lab):
     lab.apply(drop_in("protect-kernel-defaults: true"))
     assert not run_next(lab).failures
@@ -374,7 +378,7 @@ def test_protected_kernel_parameters_must_survive_a_reboot(lab):
     assert "after a reboot" in run_next(lab).failures["next.prerequisites"]
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("path", "text", "stops"),
     [
@@ -438,6 +442,7 @@ def test_a_rebuilt_server_must_have_the_clusters_cni(lab):
     assert "runs with `canal`" in lab.run_step("next", "server-2", gates=gates).failures[gates[0]]
 
 
+@pytest.mark.thorough
 def test_a_certificate_without_the_endpoints_name_fails_the_node(lab):
     def run():
         return lab.run_step("node", "server-3", gates=["node.endpoint"])

@@ -74,6 +74,7 @@ def test_before_passes_when_the_plans_have_not_been_edited_yet(lab, existing):
     assert lab.run_step("before", gates=BEFORE).verdicts == dict.fromkeys(BEFORE, "PASS")
 
 
+@pytest.mark.thorough
 def test_the_plans_of_the_manual_pass_every_gate_for_every_node(lab):
     apply_example(lab)
     assert lab.run_step("before", gates=BEFORE).verdicts == dict.fromkeys(BEFORE, "PASS")
@@ -99,6 +100,7 @@ def test_before_names_what_is_wrong(lab, name, gate, cause):
     assert cause in failures[gate]
 
 
+@pytest.mark.thorough
 def test_a_toleration_must_match_the_key_the_value_and_the_effect(lab):
     taint = lab.cluster.control_plane_taint
     exact = {"key": taint.key, "value": taint.value, "effect": taint.effect}

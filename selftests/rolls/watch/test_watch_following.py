@@ -157,6 +157,7 @@ def test_a_login_that_ends_at_the_last_moment_is_no_outage():
     assert continuous._EndpointProbe([api], control).sample(1.0).kind is ResultKind.OK
 
 
+@pytest.mark.thorough
 def test_one_server_after_another_is_no_overlap(tmp_path):
     with serve_roll(tmp_path, nodes=4) as lab:
         monitor = ServerMonitor(lab.cluster, lab.client.bastion)

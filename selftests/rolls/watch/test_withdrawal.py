@@ -71,6 +71,7 @@ def withdraw(lab, log_step=lambda *_, **__: None):
     return withdrawal
 
 
+@pytest.mark.thorough
 def test_without_the_label_a_job_blocks_other_nodes_and_still_upgrades_its_own(lab):
     label(lab, {RELEASE_LABEL: None})
     failure = lab.run_step("next", "rke-cp01", gates=[GATE]).failures[GATE]
@@ -82,6 +83,7 @@ def test_without_the_label_a_job_blocks_other_nodes_and_still_upgrades_its_own(l
     wait_until(lab, is_upgraded)
 
 
+@pytest.mark.thorough
 def test_a_withdrawn_node_has_no_job_and_gets_a_new_one_when_it_is_released_again(lab):
     withdrawal = withdraw(lab)
 
@@ -93,6 +95,7 @@ def test_a_withdrawn_node_has_no_job_and_gets_a_new_one_when_it_is_released_agai
     wait_until(lab, is_upgraded)
 
 
+@pytest.mark.thorough
 def test_a_job_that_has_begun_keeps_its_label_and_is_not_touched(lab):
     start_pod(lab)
     changes = []
@@ -104,6 +107,7 @@ def test_a_job_that_has_begun_keeps_its_label_and_is_not_touched(lab):
     assert "leave the job and the node's labels alone" in failure
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("change", ["delete a job", "delete a pod"])
 def test_a_pod_that_starts_just_before_a_deletion_is_not_killed(lab, change):
     def start_pod_first(title, state, **_):

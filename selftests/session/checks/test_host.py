@@ -6,6 +6,9 @@ import pytest
 
 from selftests.session.suite import log_lines
 
+pytestmark = pytest.mark.thorough
+
+
 KEEPALIVED = """
 @pytest.mark.nodes("control-plane")
 def test_a(host): assert host.service("keepalived").is_running
@@ -13,7 +16,6 @@ def test_a(host): assert host.service("keepalived").is_running
 TOKEN = "'/var/lib/rancher/rke2/server/token'"
 
 
-@pytest.mark.thorough
 def test_each_control_plane_has_its_verdict(folder):
     folder.write(KEEPALIVED)
     result = folder.run("--lab", fresh=True)
@@ -47,7 +49,6 @@ def test_nodes_narrows_by_role_and_name(folder):
     assert "test_some[wetopi-ops01]" in folder.verdicts
 
 
-@pytest.mark.thorough
 def test_testinfra_modules_return_a_result_or_are_inconclusive(folder):
     folder.decides(
         [

@@ -10,7 +10,7 @@ from selftests.session.suite import WETOPI
 CREATE_MARKER_FILE = "open('ran', 'w').close()"
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize("fixture", ["host", "get_host", "kube"])
 @pytest.mark.parametrize("session", [(), ("-p", "rke2_acceptance.session.plugin")])
 def test_no_check_runs_without_a_target(folder, fixture, session):
@@ -67,6 +67,7 @@ def test_an_exported_inventory_is_used_once_a_test_queries_the_cluster(folder):
     assert "test_mine.py::test_a" in page.read_text()
 
 
+@pytest.mark.thorough
 def test_a_user_defined_host_fixture_takes_precedence(folder):
     folder.write("@pytest.fixture\ndef host(): return 'mine'", "conftest.py")
     folder.write("def test_a(host): assert host == 'mine'")
@@ -74,7 +75,7 @@ def test_a_user_defined_host_fixture_takes_precedence(folder):
     assert folder.verdicts == {"test_a": "PASS"}, result.text
 
 
-@pytest.mark.sampled
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("head", "option", "message"),
     [
@@ -106,6 +107,7 @@ def test_a_plan_does_not_run_a_check(folder):
     assert not (folder.path / "ran").exists()
 
 
+@pytest.mark.thorough
 def test_a_per_node_gate_can_use_the_host_fixture(folder):
     pass_all_before(folder.path / "reports", Phase.C)
     folder.write("""

@@ -69,6 +69,7 @@ def test_other_specifications_are_refused(resolver, spec):
     assert "hush" not in str(raised.value)
 
 
+@pytest.mark.thorough
 def test_a_molecule_file_runs_without_molecule(folder):
     folder.write(
         MOLECULE.format(group="control_plane")
@@ -83,6 +84,7 @@ def test_b(host): pass
     assert list(folder.verdicts) == [*(f"test_a[{n}]" for n in SERVERS), "test_b[wetopi-ops01]"]
 
 
+@pytest.mark.thorough
 def test_the_hosts_option_overrides_the_file_and_keeps_its_sudo(folder):
     folder.write("""
         testinfra_hosts = ["docker://instance?sudo=true"]
@@ -128,6 +130,7 @@ def test_a_skip_or_an_expected_failure_never_passes(folder, options, skipped, st
     assert "expected failure: known bug" in folder.outcomes["test_xfails[rke-cp01]"][1]
 
 
+@pytest.mark.thorough
 def test_allow_skips_does_not_accept_what_could_not_be_checked(folder):
     folder.write("""
         testinfra_hosts = ["rke-cp01"]

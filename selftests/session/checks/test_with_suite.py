@@ -4,6 +4,9 @@ import pytest
 
 from selftests.session.suite import WETOPI
 
+pytestmark = pytest.mark.thorough
+
+
 CHECKS = """
 from conftest import HELPER
 @pytest.mark.nodes("cp01")
@@ -49,7 +52,6 @@ def test_other_markers_select_only_in_the_paths(folder):
     assert len(collected(folder, "-m", "not health", ".")) == 3
 
 
-@pytest.mark.thorough
 def test_prerequisites_can_be_added_outside_the_checkout(folder):
     result = folder.run("--lab", ".", "--with-prerequisites", "-k", "mine")
     assert folder.verdicts == {"test_mine[rke-cp01]": "PASS"}, result.text

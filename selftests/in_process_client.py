@@ -1,0 +1,121 @@
+"""A client that hands ordinary requests straight to a lab in the same process.
+
+SSH and TLS take about half of the CPU time of a test of a check, and have tests of their own. The
+cache, the bundles, the adaptation of commands and the evidence are still those of `RemoteClient`.
+If the outcome of a request depends on the connection, it is sent over the real transport.
+"""
+
+import asyncio
+
+from rke2_acceptance.inventory.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
+from rke2_acceptance.lab.api.server import handle_api_request
+from rke2_acceptance.lab.model.host import LinkState, SshdState
+from rke2_acceptance.lab.model.pki import ClientIdentity
+from rke2_acceptance.lab.model.world import TcpOutcome
+from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ssh_command_batch
+from rke2_acceptance.lab.shell.streams import Stdin
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse, KubeGet
+from rke2_acceptance.transport.adaptation import adapt_request
+from rke2_acceptance.transport.deadline import Stopwatch
+from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.kube.api_transport import fetch_all_pages
+from rke2_acceptance.transport.remote_client import RemoteClient
+from rke2_acceptance.transport.routes import list_api_endpoints
+from rke2_acceptance.transport.ssh.bastion import BastionTransport
+
+
+class InProcessClient(RemoteClient):
+    """The client for a lab whose event loop runs in another thread of this process."""
+
+    def __init__(self, cluster, lab, loop):
+        super().__init__(cluster, BastionTransport(cluster))
+        self._lab = lab
+        self._loop = loop
+
+    def _send_in_parallel(self, requests, *, show_progress=False):
+        results = asyncio.run_coroutine_threadsafe(self._ask_lab(requests), self._loop).result()
+        remaining = [request for request in requests if request not in results]
+        if remaining:
+            results.update(super()._send_in_parallel(remaining, show_progress=show_progress))
+        return results.items()
+
+    async def _ask_lab(self, requests):
+        """Return the results of those requests that need no real connection."""
+        world = self._lab.world
+        if world.pending_link_cuts or not _accepts_commands(world.front_door):
+            return {}
+        commands = [request for request in requests if isinstance(request, HostCommand)]
+        outputs = await asyncio.gather(*(self._run_in_lab(world, command) for command in commands))
+        results = dict(zip(commands, outputs, strict=True))
+        for request in requests:
+            if isinstance(request, KubeGet):
+                results[request] = self._get_from_lab(world, request)
+        return {request: result for request, result in results.items() if result is not None}
+
+    async def _run_in_lab(self, world, request):
+        """Return the result of a command, or None if the transport would have to intervene."""
+        host = world.hosts.get(request.host)
+        never_contacted = {node.name for node in self.cluster.nodes if node.unreachable_reason}
+        if host is None or host.name in never_contacted or not _accepts_commands(host):
+            return None
+        stopwatch = Stopwatch()
+        adapted = adapt_request(self.cluster, request)
+        line = COMMAND_PREAMBLE + adapted.command
+        stdin = Stdin(adapted.stdin or b"")
+        stdout = bytearray()
+        stderr = bytearray()
+        status = None
+        try:
+            async with asyncio.timeout(request.limit):
+                async for chunk in run_ssh_command_batch(world, host, line, world.log, stdin):
+                    if isinstance(chunk, CommandExit):
+                        status = chunk.rc
+                    else:
+                        (stderr if chunk.is_stderr else stdout).extend(chunk.data)
+        except (TimeoutError, LinkCutError):
+            return None
+        streams = [bytes(stdout), bytes(stderr)]
+        has_login_noise = not all(stream.startswith(OUTPUT_START_MARKER) for stream in streams)
+        is_too_long = max(map(len, streams)) > self.cluster.limits.read_cap_bytes
+        if status is None or has_login_noise or is_too_long:
+            return None
+        outputs = [stream.removeprefix(OUTPUT_START_MARKER) for stream in streams]
+        return CommandResult(adapted, status, *outputs, *stopwatch.read())
+
+    def _get_from_lab(self, world, request):
+        """Return the API's response, or None if the transport would have to intervene."""
+        if request.headers is not None or world.api_rules:
+            return None
+        endpoint = list_api_endpoints(self.cluster)[0]
+        attempt = world.connect(world.bastion, endpoint.host, endpoint.port)
+        if attempt.outcome is not TcpOutcome.OPEN:
+            return None
+        server = attempt.host
+        if server.api_hangs or not _has_ordinary_certificates(world, server):
+            return None
+        stopwatch = Stopwatch()
+        admin = ClientIdentity("system:admin", is_valid=True)
+
+        def fetch_page(path, max_bytes):
+            response = handle_api_request(world, server, "GET", path, admin)
+            body = response.body.encode()
+            if len(body) > max_bytes:
+                raise TransportError("the response is too large")
+            return response.status, body
+
+        try:
+            status, body = fetch_all_pages(
+                fetch_page, request.path, self.cluster.limits.read_cap_bytes, slim=request.slim
+            )
+        except TransportError:
+            return None
+        return HttpResponse(request, status, body, *stopwatch.read())
+
+
+def _accepts_commands(host):
+    return host.link is LinkState.UP and host.ssh is SshdState.ACCEPTING and host.sudo
+
+
+def _has_ordinary_certificates(world, server):
+    has_its_names = server.certificate_names == world.layout.list_certificate_names(server.machine)
+    return has_its_names and not server.has_foreign_certificate and not world.admin_expired

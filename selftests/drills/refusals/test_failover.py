@@ -1,6 +1,7 @@
 """The VIP is moved only from a known holder to a ready server, and must be seen to return (C.5)."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -131,3 +132,14 @@ def test_without_priorities_any_server_may_take_the_vip_and_keep_it(hosts):
     hosts.effects[START] = lambda: set_state(hosts, "active", CP03)
     run(VipFailover(hosts.build_context()))
     assert hosts.changes == ["arm", STOP, START, "disarm"]
+
+
+@pytest.mark.parametrize(("priority", "pauses"), [(None, 1), (100, 0)])
+def test_a_vip_that_may_or_may_not_return_is_watched_for_a_while(hosts, priority, pauses):
+    nodes = tuple(replace(node, vip_priority=priority) for node in hosts.cluster.nodes)
+    hosts.cluster = replace(hosts.cluster, nodes=nodes)
+    drill = VipFailover(hosts.build_context())
+    drill.check_health = tuple
+    drill.context.pause = Mock()
+    drill.wait_for_recovery()
+    assert drill.context.pause.call_count == pauses

@@ -159,7 +159,7 @@ def test_a_problem_during_the_outage_is_found_with_fresh_queries(
     drill.prepare()
     hosts.closed_ports.update(PORTS)
     assert drill.check_during_fault() == ()
-    break_cluster(hosts)
+    drill.context.pause = lambda _seconds, _description: break_cluster(hosts)
     assert message in drill.check_during_fault()[0]
 
 
@@ -182,3 +182,21 @@ def test_the_timer_stays_armed_until_the_server_has_rejoined(hosts, drill, break
     with pytest.raises(UndoFailedError, match="could not confirm that rke2-server on rke-cp02"):
         run(drill)
     assert hosts.changes == ["arm", STOP, KILLALL, START, "latch"]
+
+
+def test_a_server_without_an_api_cannot_hold_the_vip_and_may_be_stopped():
+    nodes = tuple(
+        replace(node, has_api_server=node.name != CP02) for node in KUBE_VIP_CLUSTER.nodes
+    )
+    hosts = build_hosts(replace(KUBE_VIP_CLUSTER, nodes=nodes))
+    hosts.servers.say(CP03, ADDRS, NO_RESPONSE)
+    hosts.closed_ports.add((ADDRESSES[CP02], 6443))
+    assert build_drill_that_logs_in_at_the_vip(hosts).prepare().name == CP02
+
+
+def test_the_stopped_server_need_not_list_the_members(hosts, drill):
+    drill.prepare()
+    hosts.closed_ports.update(PORTS)
+    hosts.intercept(f"etcd-{CP02}", NO_RESPONSE)
+    hosts.intercept("member list", NO_RESPONSE, host=CP02)
+    assert drill.check_during_fault() == ()

@@ -5,6 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
+from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
 from rke2_acceptance.drills.health import HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
@@ -34,6 +36,7 @@ from selftests.drills.refusals.harness import (
     run,
     runbook_cluster,
 )
+from selftests.drills.test_sampler import fake_probes, running
 
 WHOLE_DRILL = ["arm", STOP, START, "disarm"]
 ERRORS = [CheckFailedError, InconclusiveError, ZeroDivisionError, KeyboardInterrupt]
@@ -352,3 +355,35 @@ def test_a_node_that_does_not_recover_is_reported_beside_an_earlier_error(hosts,
     with pytest.raises(InconclusiveError, match="the first error"):
         run(drill)
     assert hosts.notes[0] == "X.1: rke-cp02 has not recovered, and this drill has no undo"
+
+
+def test_an_outage_that_outlasts_the_recovery_is_still_sampled(drill):
+    monitor = Monitor()
+    monitor.sample_until_gap_ends = lambda _allowed: setattr(monitor, "samples", "..xxxx..")
+    with pytest.raises(CheckFailedError, match="no outage is allowed"):
+        run(drill, monitor)
+
+
+@pytest.mark.parametrize("result", [ResultKind.REFUSED, ResultKind.LINK])
+def test_a_failed_sample_of_the_real_monitor_prevents_the_drill(hosts, drill, result):
+    probes = fake_probes()
+    probes[SampleTarget.NEW].result = ProbeResult(result)
+    monitor = AvailabilityMonitor(lambda *_: running(probes), Mock(), Mock(), Mock())
+    with pytest.raises(InconclusiveError, match="not started"):
+        run(drill, monitor)
+    assert hosts.changes == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "rke2-undo-old.timer loaded active",
+        "rke2-undo-$(old).timer loaded active waiting",
+        "rke2-undo-old.timer loaded active ???",
+    ],
+)
+def test_a_list_of_units_that_cannot_be_parsed_prevents_the_drill(hosts, drill, line):
+    hosts.intercept("list-units", Reply(line))
+    with pytest.raises(InconclusiveError):
+        run(drill)
+    assert hosts.changes == []

@@ -13,6 +13,7 @@ from rke2_acceptance.inventory.drill_targets import (
     find_reason_not_to_reboot,
     find_reason_not_to_stop,
     find_server_stop_refusal,
+    list_workload_nodes,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.drills.refusals.harness import (
@@ -172,3 +173,8 @@ def test_no_server_of_a_discovered_cluster_is_stopped():
 )
 def test_a_vip_at_which_the_suite_logs_in_is_not_moved(cluster):
     assert "the suite's way in is the VIP" in find_failover_refusal(cluster)
+
+
+def test_servers_that_are_tainted_still_count_as_workload_nodes_if_there_is_no_agent():
+    cluster = replace(CLUSTER, nodes=CLUSTER.control_planes)
+    assert list_workload_nodes(cluster) == CLUSTER.control_planes

@@ -1,6 +1,7 @@
 """A worker is drained or rebooted only if it can come back and its pods can move (W-1, W-2)."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -335,6 +336,11 @@ NOT_READY_TAINT = {"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}
         (lambda hosts: hosts.kubernetes.ready(REBOOTED, "False"), "stays so", "failed"),
         (lambda hosts: hosts.kubernetes.taint(REBOOTED, NOT_READY_TAINT), "no NotReady", "failed"),
         (lambda hosts: hosts.kubernetes.remove("cilium-4"), "and its .* Ready", "failed"),
+        (
+            lambda hosts: hosts.kubernetes.pod("cilium-4")["status"].update(phase="Pending"),
+            "waiting until .* has no NotReady",
+            "failed",
+        ),
         (lambda hosts: hosts.nodes[REBOOTED]["metadata"].update(uid="new"), "new UID", "done"),
     ],
 )
@@ -370,3 +376,47 @@ def test_a_reboot_that_was_prevented_is_not_awaited(hosts):
     hosts.flags.add("STOP")
     assert_not_started(hosts, hosts.build_drill(WorkerReboot), StopRequestedError, "a colleague")
     assert hosts.events[-1] == "log recovery: done"
+
+
+def test_a_reboot_that_never_reached_the_worker_is_not_awaited(hosts):
+    hosts.intercept(REBOOT, NO_RESPONSE)
+    drill = hosts.build_drill(WorkerReboot)
+    drill.prepare()
+    drill.context.change_all(drill.fault_steps())
+    drill.context.wait_until_passes = Mock()
+    with pytest.raises(InconclusiveError, match="never told"):
+        drill.confirm_fault()
+    drill.context.wait_until_passes.assert_not_called()
+
+
+def test_an_unreachable_worker_may_be_rebooting_and_is_awaited():
+    hosts = Workers(with_limits(runbook_cluster(), reboot=600.0))
+    hosts.effects["log reboot: done"] = lambda: hosts.intercept("boot_id", NO_RESPONSE, times=3)
+    run(hosts.build_drill(WorkerReboot))
+    assert hosts.changes == [REBOOT]
+
+
+def test_a_worker_that_leaves_the_cluster_after_the_preconditions_is_not_rebooted(hosts):
+    drill = hosts.build_drill(WorkerReboot)
+
+    def remove_node(*_checks):
+        del hosts.nodes[REBOOTED]
+        hosts.forget()
+
+    drill.require_preconditions = remove_node
+    assert_not_started(hosts, drill, InconclusiveError, "is not registered any more")
+
+
+def test_a_worker_must_stay_ready_for_a_while_after_its_reboot():
+    hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
+    drill = hosts.build_drill(WorkerReboot)
+    drill.context.wait_and_report = lambda check, *_, **__: drill.context.require(check)
+    with pytest.raises(CheckFailedError, match="must stay Ready for 600 s"):
+        run(drill)
+
+
+def test_a_drain_that_exits_without_cordoning_is_explained(hosts):
+    hosts.effects[DRAIN] = lambda: hosts.units.update({DRAIN_UNIT: FAILED})
+    with pytest.raises(InconclusiveError, match=r"is not cordoned.*kubectl drain exited"):
+        run(hosts.build_drill(WorkerDrain))
+    assert hosts.changes == WHOLE_DRAIN

@@ -3,20 +3,21 @@
 A check is a generator, so a test sends it the results of its queries directly.
 """
 
-import platform
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
 from rke2_acceptance.components.etcd.status import MemberState
-from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.host.units import Unit
+from rke2_acceptance.queries.metrics import Metrics
+from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.queries.results import Unknown
-from rke2_acceptance.rolls.checks import etcd, next_node, outage, pacing, skips, waiting
+from rke2_acceptance.rolls.checks import etcd, next_node, outage, skips, waiting
 from rke2_acceptance.rolls.checks.context import RollContext
 from selftests.rolls.test_rule_refusals import (
     A1,
@@ -177,6 +178,7 @@ def test_another_server_must_be_known_to_run_keepalived():
         (build_context(S1, reserved(S1)), []),
         (build_context(S1, reserved(S1), resume=True), [S1]),
         (build_context(S1, kind="replace"), [S1]),
+        (build_context(S1, failed(S1, S2), resume=True), [S2, S1]),
         (build_context(None, failed(S2), kind="replace"), [S2]),
     ],
 )
@@ -295,6 +297,7 @@ def build_registered(kubelet=OLD):
         (S3, [], "upgrade", {}, f"would lose quorum without {S3} and {S1}"),
         (S3, [*passed(S1), *reserved(S2)], "upgrade", {}, f"without {S3} and {S2}"),
         (S3, passed(S1, S2), "upgrade", {}, ""),
+        (S3, [*passed(S1), *failed(A1)], "upgrade", {}, f"without {S3} and {S2}"),
         (S3, passed(S1, S2), "upgrade", {S2: DOWN}, "would lose quorum"),
         (S3, passed(S1, S2), "encryption-key", {}, "every API server needs the new key"),
     ],
@@ -330,6 +333,8 @@ def test_only_the_failed_nodes_among_the_skipped_ones_need_an_acceptance():
     [
         ("next.test", "a", {}, True),
         ("before.test", "a", {}, True),
+        ("before.network", "a", {"check": "node.network"}, True),
+        ("next.test=a[1]", "a[1]", {}, True),
         ("next.test=a*", "a, ab", {}, True),
         ("next.test=a", "a", {"by_name_only": True}, True),
         ("next.test", "a", {"by_name_only": True}, False),
@@ -351,6 +356,7 @@ def test_an_acceptance_covers_only_what_it_names(entry, where, options, is_accep
     finding = Finding("it is broken", where=where, level=options.get("level", Level.FAIL))
     remaining = context.drop_accepted([finding], by_name_only=options.get("by_name_only", False))
     assert (remaining == ()) is is_accepted
+    assert ("accepted (it is known)" in str(context.facts)) is is_accepted
 
 
 @pytest.mark.parametrize(
@@ -391,51 +397,6 @@ def test_gates_are_left_out_only_for_the_repair_of_the_node_that_took_the_api_do
     assert outage.is_outage_repair(build_context(identity="ca:uid", **options)) is expected
 
 
-class HeldLock:
-    """A lock that another run holds until it is taken over."""
-
-    def __init__(self, holder):
-        self.holder = holder
-        self.owner = {"run": "mine"}
-
-    def lock(self):
-        raise DrillRefusedError("another run holds the lock")
-
-    def read_lock_owner(self):
-        return self.holder
-
-    def take_over(self, _run):
-        self.holder = self.owner
-
-
-@pytest.mark.parametrize(
-    ("changes", "is_alive", "is_taken_over"),
-    [
-        ({}, False, True),
-        ({}, True, False),
-        ({"roll": "another"}, False, False),
-        ({"host": "elsewhere"}, False, False),
-        ({"log_inode": 0}, False, False),
-        ({"log": None}, False, False),
-    ],
-)
-def test_watch_takes_the_lock_only_from_a_run_of_its_roll_that_is_known_to_be_dead(
-    monkeypatch, tmp_path, changes, is_alive, is_taken_over
-):
-    monkeypatch.setattr(pacing, "may_run_be_alive", lambda *_: is_alive)
-    place = {"host": platform.node(), "log": str(tmp_path), "log_inode": tmp_path.stat().st_ino}
-    locks = HeldLock({"run": "other", "roll": "first"} | place | changes)
-    if is_taken_over:
-        assert "took over" in pacing.lock_for_roll(locks, "first", tmp_path)
-        pacing.require_own_lock(locks)
-        return
-    with pytest.raises(DrillRefusedError):
-        pacing.lock_for_roll(locks, "first", tmp_path)
-    with pytest.raises(CheckFailedError, match="releases nothing"):
-        pacing.require_own_lock(locks)
-    assert locks.locked is False
-
-
 @pytest.mark.parametrize(
     ("phase", "volume", "uid", "level"),
     [
@@ -472,3 +433,131 @@ def test_a_degraded_volume_allows_only_the_repair_of_a_node_that_is_down(
     check = next_node.check_longhorn_volumes(build_context(A1, failed(A1), resume=resume))
     response = HttpResponse(None, 200, b"", NOW, 0)
     assert_refusal(decide(check, response, is_down), expected)
+
+
+@pytest.mark.parametrize(("ready", "is_down"), [("True", False), ("Unknown", True), (None, True)])
+def test_a_node_is_down_unless_it_is_registered_and_ready(ready, is_down):
+    registered = ready and SimpleNamespace(ready_status=ready)
+    assert run_check(next_node._is_down(build_context()), registered) is is_down
+
+
+@pytest.mark.parametrize(
+    ("name", "names", "down", "expected"),
+    [
+        (A1, SERVERS, [S3], ""),
+        (A1, SERVERS, [S2, S3], "would lose quorum"),
+        (S1, [*SERVERS, "fourth", "fifth"], [S3], ""),
+        (S1, [*SERVERS, "fourth", "fifth"], [S2, S3], "would lose quorum"),
+        (S1, [*SERVERS, "fourth"], [S3], "would lose quorum"),
+        (S1, [S1], [], "would lose quorum"),
+    ],
+)
+def test_the_quorum_is_a_majority_of_all_members(name, names, down, expected):
+    members = build_members(dict.fromkeys(down, DOWN), names)
+    check = next_node.check_quorum_without_node(build_context(name))
+    assert_refusal(decide(check, members), expected)
+
+
+def test_a_repair_is_not_held_back_by_the_server_s_own_missing_member():
+    context = build_context(S2, failed(S2), resume=True)
+    assert decide(next_node.check_etcd_members(context), build_members(names=[S1, S3])) == ""
+
+
+def answer_with(value):
+    """Return a query that sends no request."""
+    yield None
+    return value
+
+
+@pytest.mark.parametrize(
+    ("context", "broken", "is_refused"),
+    [
+        (build_context(S1), None, False),
+        *((build_context(S1), (part, S2), True) for part in ("ready", "service", "api", "state")),
+        (build_context(S1), ("core", S2), False),
+        (build_context(S1, passed(S2)), ("core", S2), True),
+        (build_context(S1), ("ready", S1), True),
+        (build_context(S1, failed(S1), resume=True), ("ready", S1), False),
+        (build_context(S1), ("ready", A1), True),
+        (build_context(S1), ("api", A1), False),
+        (build_context(S1), ("service", A1), False),
+        (build_context(S1, passed(A1)), ("service", A1), True),
+        (build_context(None), ("service", A1), True),
+    ],
+)
+def test_no_node_goes_while_another_is_not_working(monkeypatch, context, broken, is_refused):
+    def find_problem(part, name):
+        return PROBLEM if (part, name) == broken else ()
+
+    def build_check(part):
+        return lambda context: answer_with(find_problem(part, context.node.name))
+
+    beats = [SimpleNamespace(name=node.name, node=None) for node in CLUSTER.nodes]
+    heartbeats = SimpleNamespace(subquery=lambda _: answer_with(SimpleNamespace(heartbeats=beats)))
+    monkeypatch.setattr(next_node.NodeHeartbeat, "with_clocks_of", heartbeats)
+    monkeypatch.setattr(next_node, "query_versions", lambda _: answer_with({}))
+    monkeypatch.setattr(
+        next_node, "check_nodes_ready", lambda beats, _: find_problem("ready", beats[0].name)
+    )
+    monkeypatch.setattr(
+        next_node, "_check_state", lambda _, beat, __: find_problem("state", beat.name)
+    )
+    monkeypatch.setattr(next_node.recovery, "check_service", build_check("service"))
+    monkeypatch.setattr(next_node.recovery, "check_api_ready", build_check("api"))
+    monkeypatch.setattr(next_node, "CORE_CHECKS", (build_check("core"),))
+    findings = run_query(MagicMock(), next_node.check_no_node_in_transition(context))
+    assert bool(findings) is is_refused
+
+
+@pytest.mark.parametrize(
+    ("status", "leaders", "stopped", "expected"),
+    [
+        (200, [0, 0, 0], 0, ""),
+        (500, [0, 0, 0], 0, "has lost quorum"),
+        (500, [1, 1, 0], 0, ""),
+        (500, [0], 0, "has probably lost quorum"),
+        (500, [], 0, ""),
+        (500, [], 1, ""),
+        (500, [], 2, "has lost quorum"),
+    ],
+)
+def test_lost_quorum_is_reported_only_on_etcd_s_own_evidence(status, leaders, stopped, expected):
+    series = ({"etcd_server_has_leader": [({}, value)]} for value in leaders)
+    metrics = [*(MagicMock(spec=Metrics, series=values) for values in series), NO_ANSWER]
+    answer = HttpResponse(None, status, b"", NOW, 0), metrics, [None] * stopped
+    assert_refusal(decide(etcd.check_quorum_not_lost(build_context()), answer), expected)
+
+
+def test_a_skipped_server_that_only_the_api_or_only_the_inventory_knows_still_counts():
+    cluster = skips.leave_out_nodes(CLUSTER, [S3], S1)
+    for known, registered in (
+        (cluster, SimpleNamespace(nodes=[])),
+        (replace(cluster, skipped_nodes=()), build_registered()),
+    ):
+        context = build_context(None, [skip(S3)], cluster=known)
+        check = skips.check_servers_spared(context, [S3], lambda words, *_: words)
+        assert "would lose quorum" in decide(check, registered, build_members())
+
+
+def test_only_the_named_nodes_are_left_out():
+    cluster = skips.leave_out_nodes(skips.leave_out_nodes(CLUSTER, [A1], S1), [A2], S1)
+    assert [node.name for node in cluster.skipped_nodes] == [A1, A2]
+    assert (cluster.admin_host, cluster.operations) == (CLUSTER.admin_host, CLUSTER.operations)
+
+
+@pytest.mark.parametrize(
+    ("error", "lost", "error_type", "message"),
+    [
+        (CheckFailedError("not back"), (), CheckFailedError, "not back"),
+        (InconclusiveError("no answer"), (), InconclusiveError, "no answer"),
+        (CheckFailedError("not back"), PROBLEM, CheckFailedError, "(?s)is wrong.*not back"),
+        (InconclusiveError("no answer"), PROBLEM, CheckFailedError, "is wrong"),
+    ],
+)
+def test_a_wait_that_ends_without_success_never_passes(
+    monkeypatch, error, lost, error_type, message
+):
+    monkeypatch.setattr(RollContext, "require_eventually", MagicMock(side_effect=error))
+    monkeypatch.setattr(RollContext, "evaluate", MagicMock(return_value=lost))
+    with pytest.raises(error_type, match=message):
+        waiting.wait_until(build_context(), "the node is back")

@@ -61,6 +61,7 @@ PENDING_NODE_CASES = [
     (failed(S1), S2, f"{S1} did not pass"),
     ([BEFORE_FAILED], S1, "`before` did not pass"),
     ([*passed(S1), VIOLATION], S2, "a rule was broken"),
+    ([BEFORE_FAILED, VIOLATION, *passed(S1)], S2, "a rule was broken"),
     ([*AT_AGENTS, *passed(A1), *reserved(A2)], A3, f"{A2} is reserved"),
     ([allow_batches(2), *reserved(S1)], S2, f"{S1} is reserved"),
     ([allow_batches(2), *AT_AGENTS, *reserved(A1)], A2, f"{A1} is reserved"),

@@ -277,3 +277,56 @@ def test_no_roll_is_opened_if_its_baseline_was_not_stored_completely(tmp_path):
     with pytest.raises(InconclusiveError):
         store.open_roll(OPENED, {})
     assert [path.suffix for path in tmp_path.glob("**/roll/*")] == [".new"]
+
+
+def test_an_open_roll_is_read_although_the_other_servers_are_down_or_damaged():
+    hosts = StoredRolls({S1: [OPENED], S2: [OPENED]})
+    hosts.files[S2][1] = ""
+    hosts.unreachable = {S3}
+    assert RollStore(CLUSTER, hosts).read().is_open
+
+
+def test_a_roll_is_never_read_from_the_cache():
+    hosts = StoredRolls({S1: [OPENED]})
+    hosts.send = StoredRolls().refresh
+    assert RollStore(CLUSTER, hosts).read().is_open
+
+
+def test_a_store_keeps_to_its_open_roll():
+    hosts = StoredRolls({S1: [OPENED]})
+    store = read_store(hosts)
+    hosts.store(S2, build_later_opening())
+    assert store.read().id == "first"
+
+
+@pytest.mark.parametrize(("skipped", "expected"), [([], S1), ([S1], S2)])
+def test_a_new_roll_is_kept_on_the_first_server_that_it_does_not_skip(skipped, expected):
+    hosts = StoredRolls({S3: [OPENED, CLOSED]})
+    hosts.unreachable = skipped
+    read_store(hosts, skipped=skipped).open_roll(build_later_opening(), {})
+    assert set(hosts.changes) == {expected}
+
+
+def test_a_roll_that_replaces_a_server_yields_to_a_roll_on_a_third_server():
+    hosts = StoredRolls()
+    store = read_store(hosts)
+    hosts.store(S3, OPENED)
+    hosts.unreachable = {S2}
+    with pytest.raises(RollConflictError):
+        store.open_roll(build_later_opening(kind="replace", target=None, order=[S2]), {})
+
+
+def test_a_roll_does_not_yield_to_the_one_that_it_supersedes():
+    hosts = StoredRolls()
+    store = read_store(hosts)
+    hosts.store(S3, OPENED)
+    assert store.open_roll(build_later_opening(settings={"skipped": {S3: "dead"}}), {}).is_open
+
+
+def test_an_event_is_refused_if_the_roll_was_removed_meanwhile():
+    hosts = StoredRolls({S1: [OPENED]})
+    store = read_store(hosts)
+    run = hosts._run
+    hosts._run = lambda request: replace(run(request), stdout=CLOCK.encode())
+    with pytest.raises(RollConflictError, match="was removed"):
+        store.append(RESERVED)

@@ -1,6 +1,7 @@
 """What `watch` may withdraw, which node it checks next, and when it reports a broken rule."""
 
 import json
+import platform
 from copy import deepcopy
 from dataclasses import replace
 from types import SimpleNamespace
@@ -8,14 +9,15 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.workloads import Job
 from rke2_acceptance.queries.requests import HttpResponse
-from rke2_acceptance.rolls.checks import watch, withdrawal
+from rke2_acceptance.rolls.checks import pacing, watch, withdrawal
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.transport.errors import ChannelRefusedError, TransportError
-from selftests.rolls.test_gate_refusals import build_context
+from selftests.rolls.test_gate_refusals import build_context, run_check
 from selftests.rolls.test_rule_refusals import A1, S1, S2, S3, build_roll, failed, passed, reserved
 from selftests.rolls.test_skips import AGENTS, CLUSTER, SERVERS, skip
 from selftests.rolls.test_store import NOW, build_event
@@ -33,7 +35,7 @@ JOB = build_object(Job, "job")
 POD = build_object(PodObject, "pod")
 
 
-def build_state(*, jobs=(), pods=(), has_begun=False, has_label=True):
+def build_state(*, jobs=(), pods=(), has_begun=False, has_label=True, outdated_plans=()):
     """Return what the controller is doing on the agent."""
     node = SimpleNamespace(get_label=lambda _: "roll")
     activity = SimpleNamespace(unfinished_jobs=jobs, waiting_pods=pods, is_changing_node=has_begun)
@@ -41,7 +43,7 @@ def build_state(*, jobs=(), pods=(), has_begun=False, has_label=True):
         released={A1: node} if has_label else {},
         jobs={A1: activity},
         get_jobs=lambda _: activity,
-        list_outdated_plans=list,
+        list_outdated_plans=lambda: outdated_plans,
     )
 
 
@@ -91,6 +93,20 @@ def test_the_job_goes_first_then_its_waiting_pod_and_the_label_last(monkeypatch)
         "pod": {"preconditions": {"uid": POD.uid, "resourceVersion": "7"}},
     }
     assert controller.withdrawal.deleted_jobs == {A1}
+
+
+def test_a_withdrawal_waits_until_the_controller_has_noticed_it(monkeypatch):
+    outdated = build_state(has_label=False, outdated_plans=[build_object(Job, "plan")])
+    states = [outdated, outdated, build_state(jobs=[JOB]), build_state(has_label=False)]
+    controller = Controller(monkeypatch, *states)
+    controller.withdrawal.withdraw([A1])
+    assert controller.changes == ["PATCH plan", "DELETE job"]
+
+
+def test_no_other_node_is_withdrawn(monkeypatch):
+    controller = Controller(monkeypatch, build_state())
+    controller.withdrawal.withdraw([S1])
+    assert controller.changes == []
 
 
 def test_a_job_that_starts_just_before_its_deletion_is_left_alone(monkeypatch):
@@ -144,6 +160,7 @@ def test_a_node_is_checked_only_after_its_change_and_after_the_servers(
         ([], [{S3}, {S3}], [A1]),
         ([], [{S3}], []),
         ([], [{S3}, set()], []),
+        ([], [{AGENTS[1]}, {AGENTS[1]}], []),
         ([skip(A1)], [{S3}, {S3}], []),
         ([build_event(EventType.VIOLATION, agents=[A1])], [{S3}, {S3}], []),
     ],
@@ -166,7 +183,10 @@ def test_assuming_that_a_node_has_passed_does_not_change_the_roll():
 
 
 class Ports:
-    """A transport on which other servers' ports are closed in each round of probes."""
+    """A transport on which other servers' ports are closed in each round of probes.
+
+    In a round that is None, two servers seem to be down because the way to them is lost.
+    """
 
     tunnel_origin = "bastion"
 
@@ -182,7 +202,8 @@ class Ports:
         pass
 
     def open_tunnel(self, address, _port, _timeout):
-        if any(address == str(CLUSTER.node(name).address) for name in self._down or ()):
+        down = [S1, S2] if self._down is None else self._down
+        if any(address == str(CLUSTER.node(name).address) for name in down):
             raise ChannelRefusedError(self._reason)
         return SimpleNamespace(close=lambda: None)
 
@@ -210,3 +231,65 @@ def test_two_servers_are_down_at_once_only_if_two_rounds_show_it(rounds, reason,
     monitor.observe()
     monitor.observe()
     assert monitor.overlap.keys() == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "is_ready", "is_cordoned", "expected"),
+    [
+        (S2, True, False, []),
+        (S2, False, False, [S2]),
+        (S2, True, True, [S2]),
+        (S3, True, True, []),
+        (S1, False, True, []),
+    ],
+)
+def test_only_a_remaining_node_is_excused_as_changing(name, is_ready, is_cordoned, expected):
+    node = SimpleNamespace(name=name, is_ready=is_ready, unschedulable=is_cordoned)
+    context = build_context(None, passed(S1), facts={"cordoned": [S3]})
+    assert run_check(watch.query_changing_nodes(context), SimpleNamespace(nodes=[node])) == expected
+
+
+class HeldLock:
+    """A lock that another run holds until it is taken over."""
+
+    def __init__(self, holder):
+        self.holder = holder
+        self.owner = {"run": "mine"}
+
+    def lock(self):
+        raise DrillRefusedError("another run holds the lock")
+
+    def read_lock_owner(self):
+        return self.holder
+
+    def take_over(self, _run):
+        self.holder = self.owner
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_alive", "is_taken_over"),
+    [
+        ({}, False, True),
+        ({}, True, False),
+        ({"roll": "another"}, False, False),
+        ({"host": "elsewhere"}, False, False),
+        ({"log_inode": 0}, False, False),
+        ({"log": None}, False, False),
+    ],
+)
+def test_watch_takes_the_lock_only_from_a_run_of_its_roll_that_is_known_to_be_dead(
+    monkeypatch, tmp_path, changes, is_alive, is_taken_over
+):
+    monkeypatch.setattr(pacing, "may_run_be_alive", lambda *_: is_alive)
+    place = {"host": platform.node(), "log": str(tmp_path), "log_inode": tmp_path.stat().st_ino}
+    locks = HeldLock({"run": "other", "roll": "first"} | place | changes)
+    if is_taken_over:
+        assert "took over" in pacing.lock_for_roll(locks, "first", tmp_path)
+        pacing.require_own_lock(locks)
+        return
+    with pytest.raises(DrillRefusedError):
+        pacing.lock_for_roll(locks, "first", tmp_path)
+    with pytest.raises(CheckFailedError, match="releases nothing"):
+        pacing.require_own_lock(locks)
+    assert locks.locked is False
+    assert locks.owner.items() >= {"roll": "first", "log_inode": place["log_inode"]}.items()

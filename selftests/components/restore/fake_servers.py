@@ -147,7 +147,7 @@ class FakeServers:
 
     Attributes:
         changes: The changes that were sent, such as `stop rke-cp01`, whether or not they worked.
-        commands: The latest command of each change.
+        commands: The latest request of each change, and of each command that only reads.
         log: The title, state and host of each step in the apply log.
         unwritable_steps: The titles of the steps that cannot be logged.
     """
@@ -213,10 +213,10 @@ class FakeServers:
     def _run(self, request):
         names = (name for name, pattern in _COMMANDS.items() if pattern.search(request.command))
         name = next(names, None)
-        if name is None or name in _CHANGES:
-            change = f"{name or request.command} {request.host}"
-            self.changes.append(change)
-            self.commands[change] = request
+        label = f"{name or request.command} {request.host}"
+        self.commands[label] = request
+        if name not in _READS:
+            self.changes.append(label)
         reply = self.answer(name, request.host, default=lambda _: _REPLIES.get(name, Reply()))
         return build_result(request, reply)
 

@@ -5,7 +5,10 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.components.etcd.etcd import NodeEtcdView
-from rke2_acceptance.components.restore.preflight import ENVIRONMENT_FILES
+from rke2_acceptance.components.restore.preflight import (
+    ENVIRONMENT_FILES,
+    require_restore_preconditions,
+)
 from rke2_acceptance.components.restore.restore import RestoreDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
@@ -55,6 +58,7 @@ PROBLEM = ("something is wrong",)
 NO_ANSWER = InconclusiveError("the host did not answer")
 DEAD_UNIT = TransientUnit("rke2-undo-earlier.timer", "loaded", "inactive", "dead")
 CORRUPT = file(trailer="c" * 64)
+WITHOUT_KEEPALIVED = replace(services(), keepalived=replace(services().keepalived, active="failed"))
 VOLUME = "/var/lib/kubelet/pods/1/volumes/kubernetes.io~csi/data/mount"
 
 
@@ -89,6 +93,12 @@ def test_each_timer_asks_the_first_server_is_retried_and_stops_no_step(servers):
         assert command.endswith(f" {wetopi().first_control_plane.address}'")
         assert "--property=Restart=on-failure" in command
         assert "systemctl" not in command
+
+
+def test_each_server_is_asked_for_the_programs_that_its_timer_needs(servers):
+    run_drill(servers)
+    for host in CPS:
+        assert " in curl flock ss timeout;" in servers.commands[f"missing commands {host}"].command
 
 
 def test_the_reset_makes_earlier_results_stale(servers):
@@ -157,6 +167,13 @@ def test_an_unknown_precondition_changes_no_server(servers, query, answer):
     with pytest.raises(InconclusiveError):
         run_drill(servers)
     assert servers.changes == [LOCK]
+
+
+def test_the_preconditions_are_not_judged_by_earlier_answers(servers):
+    require_restore_preconditions(servers.context, servers.snapshot)
+    servers.override("marker", None)
+    with pytest.raises(CheckFailedError, match="is gone"):
+        require_restore_preconditions(servers.context, servers.snapshot)
 
 
 def test_no_server_is_changed_unless_the_old_names_of_the_members_are_known(servers):
@@ -246,6 +263,7 @@ def test_no_database_is_moved_unless_all_ports_are_closed(servers, host, answer)
     ("query", "answer", "message"),
     [
         ("machine", MachineIdentity("2" * 32, CP02), "before the drill it was"),
+        ("machine", MachineIdentity("1" * 32, "clone"), "before the drill it was"),
         ("services", services(), "rke2-server is active"),
         ("services", services(ActiveState="activating"), "rke2-server is activating"),
         ("services", services(ActiveState="deactivating"), "rke2-server is deactivating"),
@@ -398,6 +416,7 @@ def test_a_reset_is_not_given_up_too_early(servers, first_answer):
         ("members", build_members(*CPS, suffix="0" * 8), None, CP03, "kept their names"),
         ("vip", PROBLEM, None, CP03, "something is wrong"),
         ("api", PROBLEM, None, CP03, "something is wrong"),
+        ("services", WITHOUT_KEEPALIVED, CP02, CP03, "keepalived.service is"),
         *(("pods", PROBLEM, host, CP03, "something is wrong") for host in CPS),
         *(("services", services(LoadState="masked"), host, CP03, "masked") for host in CPS),
     ],
@@ -426,6 +445,27 @@ def test_the_latch_stays_while_a_unit_of_the_drill_is_left(servers):
 
 
 def test_a_signal_does_not_interrupt_the_removal_of_the_guards(servers):
+    name = f"rke2-drill-{servers.context.run}-F6-3-1.service"
+    running_step = replace(DEAD_UNIT, name=name, active="activating")
+    servers.set_limits(server_stop=60.0)
+    servers.override("leftovers", (running_step,), after=f"end {CP03}", times=1)
     servers.override("signal", "SIGINT", after=f"end {CP03}")
+    run_drill(servers)
+    assert servers.changes == ALL_CHANGES
+
+
+def test_a_signal_does_not_interrupt_the_undo(servers):
+    servers.set_limits(api_port_open=60.0)
+    servers.override("signal", "SIGINT", after=LATCH)
+    servers.override("health", PROBLEM, after=LATCH, times=1)
+    with pytest.raises(StopRequestedError):
+        run_drill(servers)
+    assert servers.changes == [*list_changes_up_to(LATCH), *START_ALL, *REMOVE_GUARDS, UNLATCH]
+
+
+@pytest.mark.parametrize(("limit", "host"), [("api_port_open", CP01), ("peer_rejoin", CP03)])
+def test_each_server_gets_the_time_that_its_start_may_take(servers, limit, host):
+    servers.set_limits(**{limit: 60.0})
+    servers.override("api", PROBLEM, after=f"lift {host}", times=1)
     run_drill(servers)
     assert servers.changes == ALL_CHANGES

@@ -90,6 +90,7 @@ def test_standard_unit_passes(unit):
         (UNIT.replace("rke2 server", "rke2 agent"), "expected only `rke2 server`"),
         (UNIT + "ExecStart=/usr/local/bin/rke2 server\n", "expected only `rke2 server`"),
         (UNIT + "Environment=RKE2_URL=https://x RKE2_TOKEN=t\n", "`RKE2_TOKEN, RKE2_URL`"),
+        (UNIT + "Environment=K3S_TOKEN=t AWS_REGION=x\n", "`AWS_REGION, K3S_TOKEN`"),
     ],
 )
 def test_unit_settings_that_the_reset_would_miss_fail(unit, expected_text):
@@ -104,6 +105,9 @@ def test_unit_settings_that_the_reset_would_miss_fail(unit, expected_text):
         (frozenset({"HTTP_PROXY", "RKE2_TOKEN", "CONTAINERD_LOG_LEVEL"}), True),
         (frozenset({"RKE2_URL"}), False),
         (frozenset({"RKE2_CONFIG_FILE"}), False),
+        (frozenset({"RKE2_DATA_DIR"}), False),
+        (frozenset({"RKE2_CLUSTER_RESET_RESTORE_PATH"}), False),
+        (frozenset({"RKE2_ETCD_S3"}), False),
         (frozenset({"AWS_ACCESS_KEY_ID"}), False),
     ],
 )
@@ -198,3 +202,27 @@ def test_another_environment_file_fails_only_if_it_configures_rke2(tmp_path, con
     configuration = Rke2ClusterConfig((settings,), AppliedServers(frozenset({HOST})))
     findings = check_setup_allows_reset(configuration, setup, node(HOST))
     assert ["it sets `RKE2_TOKEN`" in finding for finding in findings] == ([] if passes else [True])
+
+
+def test_the_configuration_of_another_server_does_not_count():
+    settings = (
+        Rke2NodeConfig("rke-cp02", None, {}),
+        Rke2NodeConfig(HOST, None, {"server": ("x",)}),
+    )
+    configuration = Rke2ClusterConfig(settings, AppliedServers(frozenset({HOST})))
+    setup = ServerSetup(HOST, UNIT_FILE, frozenset(), DIGEST)
+    (finding,) = check_setup_allows_reset(configuration, setup, node(HOST))
+    assert "sets `server`" in finding
+
+
+def test_the_server_s_token_is_read_from_its_file(tmp_path):
+    shell = ShellClient(tmp_path)
+    shell.write("data/server/token", f"K10{DIGEST}::server:{SECRET}\n")
+    assert ServerSetups(wetopi(), shell).on_node(node(HOST)).token_sha256 == DIGEST
+
+
+def test_a_unit_that_was_not_printed_completely_is_inconclusive(tmp_path):
+    shell = ShellClient(tmp_path)
+    shell.write("bin/systemctl", f"#!/bin/sh\ncat {tmp_path}/unit\nexit 1\n")
+    with pytest.raises(InconclusiveError):
+        ServerSetups(wetopi(), shell).on_node(node(HOST))

@@ -1,6 +1,7 @@
 """Tests of the checks that verify a restore: markers, identity, members, units and pods."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -83,6 +84,8 @@ def test_a_marker_that_the_api_does_not_have():
         Reply(stderr="The connection to the server was refused\n", rc=1),
         Reply(stderr="Error from server (ServiceUnavailable): apiserver not ready\n", rc=1),
         Reply("", ABSENT),
+        Reply(config_map(), ABSENT, rc=1),
+        Reply(config_map(), rc=1),
         Reply(config_map(kind="Secret")),
         Reply(config_map().replace(NAME, "another")),
         Reply(config_map(metadata={"name": NAME, "uid": ""})),
@@ -310,3 +313,23 @@ def test_malformed_sandbox_list_is_inconclusive(text):
     world.say(HOST, CRICTL, Reply(text))
     with pytest.raises(InconclusiveError):
         ContainerRuntime(world.cluster, world).pod_sandboxes(node())
+
+
+def test_the_output_of_a_failed_crictl_is_not_used():
+    world = build_drill_world()
+    world.say(HOST, CRICTL, Reply(json.dumps({"items": SANDBOXES}), rc=1))
+    with pytest.raises(InconclusiveError):
+        ContainerRuntime(world.cluster, world).pod_sandboxes(node())
+
+
+def test_a_pod_that_is_being_deleted_need_not_run():
+    pod = pod_object("leaving", HOST)
+    pod["metadata"]["deletionTimestamp"] = "2026-11-30T13:15:09Z"
+    assert compare_with_runtime([*PODS, pod], SANDBOXES) == ()
+
+
+def test_a_server_that_lists_no_members_has_not_rejoined():
+    known = membership(*map(member, CPS))
+    unknown = NodeEtcdView(CPS[2], Unknown("rke-cp03: no answer"), Unknown("rke-cp03: no answer"))
+    with pytest.raises(InconclusiveError, match="no answer"):
+        check_members_rejoined(replace(known, views=(*known.views[:2], unknown)), OLD, wetopi())

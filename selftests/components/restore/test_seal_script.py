@@ -1,7 +1,8 @@
 """Runs the real `seal.sh` in a temporary directory, and checks each of its refusals.
 
 The script's directories are moved below that directory. Shell functions stand in for `systemctl`,
-`ss`, `curl`, `sleep` and `sync`, and the real programs of those names are not on its PATH.
+`ss`, `curl`, `sleep` and `sync`, and the real programs of those names are not on its PATH. `FAIL`
+is a shell pattern for the commands that fail.
 """
 
 import fcntl
@@ -47,6 +48,9 @@ sleep() { :; }
 sync() { ! fails sync "$@"; }
 mv() { ! fails mv "$@" && command mv "$@"; }
 rm() { ! fails rm "$@" && command rm "$@"; }
+mkdir() { command mkdir "$@" && ! fails mkdir; }
+chmod() { ! fails chmod && command chmod "$@"; }
+touch() { ! fails touch && command touch "$@"; }
 """
 GUARD = "systemd/rke2-server.service.d/90-rke2-acceptance.conf"
 OPEN = "run/open-R"
@@ -167,9 +171,12 @@ def test_a_failed_unit_is_down(server):
     assert server.run("seal", OPENED, STATE="failed") == (0, SEALED_PEER, [])
 
 
-def test_systemd_s_limit_on_starts_is_cleared(server):
-    server.run("free", OPENED)
-    assert (server.root / "resets").read_text() == "reset-failed rke2-server.service\n"
+@pytest.mark.parametrize(
+    ("command", "unit"), [("free", "rke2-server.service"), ("end", "rke2-undo-R-F6-3.*")]
+)
+def test_systemd_forgets_the_failures_that_would_block_a_start_or_a_drill(server, command, unit):
+    server.run(command, OPENED)
+    assert (server.root / "resets").read_text() == f"reset-failed {unit}\n"
 
 
 @pytest.mark.parametrize(
@@ -253,6 +260,20 @@ def test_the_timer_leaves_a_peer_sealed_whose_name_is_unknown(server, has_file):
     assert server.run("late first", {SEALED}, MEMBERS='[{"name":""}]') == (1, files, [])
 
 
+def test_the_timer_starts_a_server_that_is_not_sealed_without_asking_the_first_one(server):
+    assert server.run("late first", OPENED, FAIL="curl") == (0, FREED, ["start"])
+
+
+def test_the_timer_tries_again_if_the_database_was_not_put_back(server):
+    result = server.run("late first", SEALED_PEER, FAIL="stop", STATE="active")
+    assert result == (1, {SEALED, ASIDE}, ["stop"])
+
+
+def test_a_server_that_keeps_the_mark_of_a_refused_reset_is_not_started(server):
+    result = server.run("commit", OPENED, FAIL="mv */spare-R", STATE="active")
+    assert result == (75, {OPEN, RESET, DB}, [])
+
+
 @pytest.mark.parametrize("state", ["failed", "inactive"])
 def test_the_timer_tries_again_if_the_server_did_not_start(server, state):
     assert server.run("late first", OPENED, STARTED_STATE=state) == (1, FREED, ["start"])
@@ -261,6 +282,9 @@ def test_the_timer_tries_again_if_the_server_did_not_start(server, state):
 @pytest.mark.parametrize(
     ("command", "before", "failing", "after", "calls"),
     [
+        ("open", {DB}, "mkdir", {DB}, []),
+        ("open", {DB}, "chmod", {DB, f"{GUARD}.new"}, []),
+        ("open", {DB}, "touch", {DB, GUARD}, ["daemon-reload"]),
         ("open", {DB}, "sync *.new", {DB, f"{GUARD}.new"}, []),
         ("open", {DB}, "mv *", {DB, f"{GUARD}.new"}, []),
         ("open", {DB}, "sync */systemd", {DB, GUARD}, []),
@@ -280,6 +304,7 @@ def test_the_timer_tries_again_if_the_server_did_not_start(server, state):
         ("lift", {SEALED, ASIDE}, "sync */data", {SEALED, BEFORE}, []),
         ("lift", {SEALED, ASIDE}, "mv */spare-R", {SEALED, BEFORE}, []),
         ("end", {SPARE, ASIDE, GUARD}, "mv *", {SPARE, ASIDE, GUARD}, ["stop-timer"]),
+        ("end", {GUARD}, "rm *.conf", {GUARD}, ["stop-timer"]),
         ("end", {RESTORED, GUARD}, "rm */restored-R", {RESTORED, GUARD}, ["stop-timer"]),
     ],
 )

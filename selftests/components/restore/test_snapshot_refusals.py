@@ -59,6 +59,21 @@ def test_the_snapshot_is_taken_between_the_markers(servers):
     assert taken.verified_at is None
 
 
+def test_only_the_local_file_of_the_new_snapshot_is_used(servers):
+    older = row(name=OLD_NAME, location=f"file://{PATH}".replace(NAME, OLD_NAME))
+    servers.override("listed", [older, row(location="s3://bucket/snapshot"), row()])
+    assert take_snapshot(servers).path == PATH
+
+
+def test_a_copy_that_may_share_the_server_s_hardware_is_a_deviation(servers):
+    cluster = servers.context.cluster
+    deviations = []
+    servers.context.cluster = replace(cluster, bastion=replace(cluster.bastion, vm=None))
+    servers.context.record_deviation = deviations.append
+    take_snapshot(servers)
+    assert ["`proxmox_node`" in deviation for deviation in deviations] == [True]
+
+
 def test_no_snapshot_is_taken_if_its_copy_would_be_on_a_server(servers):
     cluster = servers.context.cluster
     servers.context.cluster = replace(cluster, bastion=replace(cluster.bastion, name=CP02))
@@ -184,3 +199,9 @@ def test_a_marker_that_survives_its_deletion_is_reported(servers, number):
     with pytest.raises(InconclusiveError, match=f"marker-{number}-.* still exists"):
         clean_up_after_restore(servers.context)
     assert servers.changes == CLEANUP[:number]
+
+
+def test_the_removal_of_a_marker_is_not_judged_by_an_earlier_answer(servers):
+    take_snapshot(servers)
+    snapshot.remove_markers(servers.context)
+    assert servers.changes == [*ALL_CHANGES, *CLEANUP[:2]]

@@ -58,7 +58,7 @@ def observe(observer_class, config):
         ("cni: multus, My_CNI", {"cni": ("multus", "My_CNI")}),
         ("cluster-cidr: 10.42.0.0/33", {"cluster-cidr": ("10.42.0.0/33",)}),
         ("server: https://lb:9345/v1-rke2/", {"server": ("https://lb:9345/v1-rke2/",)}),
-        ("etcd-s3: true", {"etcd-s3": ("True",)}),
+        ("etcd-s3: true", {"etcd-s3": ("true",)}),
     ],
 )
 def test_config_values_are_those_in_the_file(redactor, config, expected):

@@ -183,9 +183,7 @@ class Rke2(Observer):
 
 def _list_config_items(key: str, values: tuple[str, ...]) -> tuple[str, ...]:
     """Return the items of a setting in the form that custom checks rely on."""
-    if FORMS[key] is Form.BOOLEAN:
-        items = [{"true": "True", "false": "False"}.get(value, value) for value in values[-1:]]
-    elif FORMS[key] is Form.URL:
+    if FORMS[key] in {Form.BOOLEAN, Form.URL}:
         items = list(values[-1:])
     else:
         items = [item for value in values for item in value.split(",")]

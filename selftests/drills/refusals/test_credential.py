@@ -4,7 +4,7 @@ import pytest
 
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from selftests.components.secrets.exposed import FakeCluster
+from selftests.components.secrets.exposed import ENCRYPTED, UID, VERSION, FakeCluster
 from selftests.drills.refusals.harness import raising
 
 
@@ -31,3 +31,50 @@ def test_the_stop_is_not_released_unless_that_can_be_logged():
     cluster.secret = None
     cluster.log_breaks = True
     assert "is not released: the apply log cannot be written" in cluster.run_gate()
+
+
+class CachingCluster(FakeCluster):
+    """A cluster whose client repeats its last reply to a request unless it is asked to refresh."""
+
+    def __init__(self, **state):
+        super().__init__(**state)
+        self.cache = {}
+
+    def send(self, requests):
+        self.refresh([request for request in requests if request not in self.cache])
+        return {request: self.cache[request] for request in requests}
+
+    def refresh(self, requests):
+        results = super().send(requests)
+        self.cache |= results
+        return results
+
+
+@pytest.mark.parametrize(
+    "change", [{"secret": (UID, VERSION)}, {"encryption_enabled": False}], ids=["exists", "is off"]
+)
+def test_the_stop_is_not_released_because_of_an_outdated_reply(change):
+    cluster = CachingCluster()
+    cluster.run_gate()
+    cluster.secret = None
+    assert "sign-off required" in cluster.run_gate()
+    vars(cluster).update(change, attestation="the token is revoked")
+    assert cluster.run_gate().startswith("FAIL CLEANUP STOP is active")
+
+
+def test_a_deletion_during_the_stop_is_seen_in_the_same_run():
+    cluster = CachingCluster()
+    cluster.run_gate()
+    cluster.authorized_by = "Ana"
+    assert cluster.run_gate().startswith("UNKNOWN CLEANUP STOP is active")
+    assert len(cluster.sent) == 1
+    assert "it is deleted, as Ana authorized" in cluster.notes[-1]
+
+
+def test_an_encrypted_secret_that_replaced_the_exposed_one_is_no_new_exposure():
+    cluster = FakeCluster()
+    cluster.run_gate()
+    vars(cluster).update(secret=("another", VERSION), value=ENCRYPTED, authorized_by="Ana")
+    assert "it is not the exposed one" in cluster.run_gate()
+    assert [event["state"] for event in cluster.events] == ["set"]
+    assert cluster.sent == []

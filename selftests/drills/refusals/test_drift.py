@@ -13,7 +13,7 @@ from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange
 from selftests.components.argocd.test_application import CLOCK, application
-from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, UNCHANGED, healed
+from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, ROW, UNCHANGED, healed
 from selftests.components.joined import not_found_response
 from selftests.components.world import AT
 from selftests.drills.refusals.harness import Hosts, raising
@@ -113,3 +113,17 @@ def test_a_config_map_that_is_not_restored_sets_the_latch(hosts, data):
     with pytest.raises(UndoFailedError, match="is not restored"):
         run_drift_drill(hosts)
     assert hosts.changes == [EDIT, REVERT, "latch"]
+
+
+@pytest.mark.parametrize(
+    "scope", [{}, {"namespace": "platform"}, {"name": "settings"}], ids=["all", "namespace", "name"]
+)
+def test_a_config_map_whose_changes_argo_cd_would_ignore_is_not_edited(hosts, scope):
+    rule = {"kind": "ConfigMap", "jsonPointers": ["/data"]} | scope
+    resources = [ROW | {"status": "Synced"}]
+    hosts.applications = [
+        application({"spec.ignoreDifferences": [rule], "status.resources": resources})
+    ]
+    with pytest.raises(InconclusiveError, match="manages no ConfigMap"):
+        run_drift_drill(hosts)
+    assert hosts.changes == []

@@ -200,3 +200,11 @@ def test_the_stopped_server_need_not_list_the_members(hosts, drill):
     hosts.intercept(f"etcd-{CP02}", NO_RESPONSE)
     hosts.intercept("member list", NO_RESPONSE, host=CP02)
     assert drill.check_during_fault() == ()
+
+
+def test_a_member_list_that_cannot_be_read_during_the_outage_is_inconclusive(hosts, drill):
+    drill.prepare()
+    hosts.closed_ports.update(PORTS)
+    hosts.intercept("member list", NO_RESPONSE)
+    with pytest.raises(InconclusiveError, match="no response"):
+        drill.check_during_fault()

@@ -36,6 +36,7 @@ from selftests.drills.refusals.harness import (
     run,
     runbook_cluster,
 )
+from selftests.drills.refusals.test_context import OBSTACLES
 from selftests.drills.test_sampler import fake_probes, running
 
 WHOLE_DRILL = ["arm", STOP, START, "disarm"]
@@ -385,5 +386,21 @@ def test_a_failed_sample_of_the_real_monitor_prevents_the_drill(hosts, drill, re
 def test_a_list_of_units_that_cannot_be_parsed_prevents_the_drill(hosts, drill, line):
     hosts.intercept("list-units", Reply(line))
     with pytest.raises(InconclusiveError):
+        run(drill)
+    assert hosts.changes == []
+
+
+@pytest.mark.parametrize("obstacle", ["a STOP file", "an expired authorization"])
+def test_an_obstacle_to_changes_prevents_neither_the_recovery_nor_its_retry(hosts, drill, obstacle):
+    hosts.effects[STOP] = lambda: OBSTACLES[obstacle][0](drill.context)
+    hosts.intercept(f"-- {START}", NO_RESPONSE, times=1)
+    run(drill)
+    assert hosts.changes == WHOLE_DRILL
+
+
+def test_a_killed_drill_is_reported_as_such_and_not_as_an_unhealthy_cluster(hosts, drill):
+    hosts.units[TARGET, TIMER] = WAITING
+    drill.check_health = lambda: ("the service is stopped",)
+    with pytest.raises(DrillRefusedError, match="left over"):
         run(drill)
     assert hosts.changes == []

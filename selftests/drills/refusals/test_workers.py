@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.components.workers import reboot_drill
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.components.workers.worker_drill import UNSCHEDULABLE_TAINT
@@ -13,7 +14,7 @@ from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.commands import UNIT_KUBECTL
-from selftests.components.joined import WORKERS, pod_object
+from selftests.components.joined import LONG_AGO, WORKERS, at, pod_object
 from selftests.components.world import Reply
 from selftests.drills.refusals.cluster import ClusterHosts
 from selftests.drills.refusals.harness import (
@@ -420,3 +421,42 @@ def test_a_drain_that_exits_without_cordoning_is_explained(hosts):
     with pytest.raises(InconclusiveError, match=r"is not cordoned.*kubectl drain exited"):
         run(hosts.build_drill(WorkerDrain))
     assert hosts.changes == WHOLE_DRAIN
+
+
+@pytest.mark.parametrize(
+    ("status", "since", "lasted"),
+    [("True", LONG_AGO, 400), ("True", at(-10), 0), ("False", LONG_AGO, 0)],
+)
+def test_the_time_for_which_a_worker_is_ready_restarts_after_an_interruption(
+    monkeypatch, status, since, lasted
+):
+    clock = Mock(monotonic=lambda: 0.0)
+    monkeypatch.setattr(reboot_drill, "time", clock)
+    hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
+    drill = hosts.build_drill(WorkerReboot)
+
+    def sample_later(check, _description, *, within):
+        clock.monotonic = lambda: 400.0
+        hosts.kubernetes.ready(REBOOTED)
+        hosts.forget()
+        drill.context.require(check)
+
+    drill.context.wait_and_report = sample_later
+    hosts.kubernetes.ready(REBOOTED, status, since)
+    with pytest.raises(CheckFailedError, match=f"has been Ready for {lasted} s"):
+        drill.check_during_fault()
+
+
+def test_a_worker_that_fails_again_after_the_waits_fails_the_drill(hosts):
+    drill = hosts.build_drill(WorkerReboot)
+    drill.prepare()
+    assert drill.check_during_fault() == ()
+    hosts.kubernetes.ready(REBOOTED, "False")
+    drill.context.wait_and_report = Mock()
+    assert REBOOTED in drill.check_during_fault()[0]
+
+
+def test_a_worker_has_not_recovered_while_it_is_not_ready(hosts):
+    hosts.kubernetes.ready(REBOOTED, "False")
+    with pytest.raises(CheckFailedError, match="Cilium agent are Ready"):
+        hosts.build_drill(WorkerReboot).wait_for_recovery()

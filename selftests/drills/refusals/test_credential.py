@@ -74,7 +74,26 @@ def test_a_deletion_during_the_stop_is_seen_in_the_same_run():
 def test_an_encrypted_secret_that_replaced_the_exposed_one_is_no_new_exposure():
     cluster = FakeCluster()
     cluster.run_gate()
-    vars(cluster).update(secret=("another", VERSION), value=ENCRYPTED, authorized_by="Ana")
+    vars(cluster).update(secret=("bbbbbbbb-2222", VERSION), value=ENCRYPTED, authorized_by="Ana")
     assert "it is not the exposed one" in cluster.run_gate()
     assert [event["state"] for event in cluster.events] == ["set"]
     assert cluster.sent == []
+
+
+def test_a_newer_stop_of_another_log_needs_its_own_revocation():
+    cluster = FakeCluster()
+    cluster.run_gate()
+    cluster.attestation = "the token is revoked"
+    cluster.run_gate()
+    vars(cluster).update(secret=None, attestation=None)
+    cluster.file = {"state": "set", "uid": "another", "why": "it was exposed again"}
+    assert "sign-off required" in cluster.run_gate()
+    assert cluster.file["state"] == "set"
+
+
+def test_a_release_without_a_uid_does_not_release_the_stop_of_this_log():
+    cluster = FakeCluster(secret=None)
+    cluster.run_gate()
+    cluster.file = {"state": "released", "uid": "", "why": "an earlier stop"}
+    assert "sign-off required" in cluster.run_gate()
+    assert [event["state"] for event in cluster.events] == ["set"]

@@ -236,3 +236,11 @@ def test_the_passwords_in_a_nodes_files_are_learned(redactor, files):
 def test_the_password_of_the_workstations_proxy_is_learned(redactor):
     environment_secrets.register_environment_secrets({"https_proxy": f"http://a:{PASSWORD}@proxy"})
     assert redactor.redact_text("lookup Hn4tRb82") == "lookup [redacted]"
+
+
+def test_a_token_is_hidden_where_go_has_quoted_it():
+    token = 'Zq7vKd93"é\\Hn4tRb82'
+    redactor = Redactor()
+    redactor.add_secret(token)
+    for text in (quote(token), quote(quote(token))):
+        assert not re.search("Zq7vKd93|Hn4tRb82", redactor.redact_text(f"cannot use {text} here"))

@@ -33,9 +33,6 @@ def list_password_forms(password: str, user: str) -> set[str]:
         escaped = {urllib.parse.quote(raw, safe=safe) for safe in _UNESCAPED_URL_CHARACTERS}
         forms |= {text, *_list_encodings(text), *escaped, urllib.parse.quote_plus(raw)}
         forms |= {re.sub("%..", lambda match: match[0].lower(), form) for form in escaped}
-        # Go quotes a value in an error, and its logger quotes the error again.
-        quoted = _quote_like_go(text)
-        forms |= {quoted, _quote_like_go(quoted), quoted.translate(_GO_JSON_ESCAPES)}
         forms.add(html.escape(text))
         if user:
             login = _encode(f"{urllib.parse.unquote(user)}:{text}")
@@ -54,10 +51,13 @@ def _quote_like_go(text: str) -> str:
 
 
 def _list_encodings(secret: str) -> set[str]:
-    """Return the secret as it looks in JSON, a repr, a URL, and base64 at each alignment."""
+    """Return the secret as it looks in JSON, a repr, Go, a URL, and base64 at each alignment."""
     raw = _encode(secret)
     forms = {json.dumps(secret)[1:-1], urllib.parse.quote(secret, safe="", errors="replace")}
     forms |= {repr(secret)[1:-1], ascii(secret)[1:-1], repr(raw)[2:-1]}
+    # Go quotes a value in an error, and its logger quotes the error again.
+    quoted = _quote_like_go(secret)
+    forms |= {quoted, _quote_like_go(quoted), quoted.translate(_GO_JSON_ESCAPES)}
     for shift in range(3):
         padded = base64.b64encode(b"\0" * shift + raw).decode("ascii")
         first = (shift * 8 + 5) // 6

@@ -10,7 +10,7 @@ from rke2_acceptance.queries.commands import KUBECTL
 from selftests.golden.files import assert_matches_golden, read_golden_lines
 from selftests.golden.query_recorder import read_recorded_queries
 from selftests.scenarios.replay import ROOT, SCENARIOS
-from selftests.session.planting import Planted
+from selftests.secrets.planting import Planted
 from selftests.session.suite import Ended, environment, log_lines, suite
 
 # The plan quotes timeouts. A fault selects the lab's short deadlines, and the rest are set here.

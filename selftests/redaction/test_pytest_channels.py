@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from rke2_acceptance.applylog.ledger import RESERVE_FILE
-from selftests.session.planting import forms
+from selftests.secrets.planting import forms
 from selftests.session.suite import environment
 
 # The checks build each secret at run time, so that it is not in their source or its bytecode.

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
-import secrets
+import re
 import threading
 import urllib.parse
 from contextlib import contextmanager, suppress
@@ -22,7 +23,7 @@ TIMEOUT_SECONDS = 240
 NOISY_COMMANDS = (
     "etcdctl|systemctl show|get nodes|get pods|journalctl|helm|cilium (status|connectivity)"
     "|cilium-health|hubble|argocd|ip -j|nft|tofu|ping -|crictl|git -C|rbd|secrets-encrypt"
-    "|keepalived"
+    "|keepalived|observe.sh"
 )
 """A pattern for the commands that may write to stderr without making a gate UNKNOWN."""
 ENVIRONMENT = {
@@ -30,11 +31,20 @@ ENVIRONMENT = {
     "CEPH_USER_KEY": "the environment, a key",
 }
 NAMESPACES = ("default", "kube-public", "kube-system")
+PLAIN = "{}{}"
+BASE64_LIKE = "{}+{}=="
+IN_URL = "{}#/*@%é{}"
+"""The shape of a password that breaks a URL."""
+AWKWARD = "*{} #/@%'\"é\\{}"
+"""The shape of a password that also breaks YAML, JSON and the shell."""
+_PIECE_LENGTH = 8
+_WORD = re.compile(rb"[A-Za-z0-9+/]{8,}")
 
 
-def random_secret():
-    """Return a unique, password-like value that changes when it is URL-encoded."""
-    return f"Pl4nt{secrets.token_hex(12)}+{secrets.token_hex(2)}=="
+def _derive_word(name):
+    """Return 14 letters and digits that depend only on the name, so that a leak is repeatable."""
+    digest = base64.b64encode(hashlib.sha256(name.encode()).digest(), b"xy").decode()
+    return f"{digest[:5]}7q{digest[5:11]}Z"
 
 
 @dataclass
@@ -42,13 +52,15 @@ class Planted:
     """The secrets that were planted for one test.
 
     Attributes:
-        folder: The test's directory. Its `reports` and `tmp` subdirectories are searched.
+        folder: The test's directory. Its subdirectories are searched, so inputs go directly in it.
         values: The secrets, keyed by where they were planted.
+        pieces: The location of each piece of a secret, plain or encoded, that must not appear.
         temporary_files: The contents of the temporary files that existed during the runs, by name.
     """
 
     folder: Path
     values: dict[str, str] = field(default_factory=dict)
+    pieces: dict[bytes, str] = field(default_factory=dict)
     temporary_files: dict[str, bytes] = field(default_factory=dict)
 
     @property
@@ -56,21 +68,34 @@ class Planted:
         """Return the reports directory of the runs."""
         return self.folder / "reports"
 
-    def plant(self, where, value=None):
-        """Register a secret for this location and return it. It is the same in every run."""
-        return self.values.setdefault(where, value or random_secret())
+    def plant(self, where, shape=BASE64_LIKE):
+        """Return the secret of this location: the shape, with a generated word for each `{}`.
+
+        Letters and digits survive every kind of quoting, so the search for pieces of these words
+        also finds a secret that has been escaped, split or cut.
+        """
+        if where not in self.values:
+            words = [_derive_word(f"{where} {index}") for index in range(2)]
+            self.values[where] = shape.format(*words)
+            for word in words:
+                starts = range(len(word) - _PIECE_LENGTH + 1)
+                plain = {word[start : start + _PIECE_LENGTH].encode() for start in starts}
+                self.pieces |= dict.fromkeys(plain | forms(word), where)
+        return self.values[where]
 
     def plant_the_labs(self):
         """Register the lab's own secrets: the join token, keys and the values of its Secrets."""
         lab_dir = self.reports / ".lab"
         lab_dir.mkdir(parents=True)
         seed = Seed.load_or_create(lab_dir)
-        self.plant("the join token", seed.derive_hex("token", digits=32))
         key = Pki(seed).issue_admin_certificate().key.decode()
-        self.plant("the admin's key", "".join(key.splitlines()[1:-1]))
-        self.plant("the Ceph key", "AQD_lab_only_not_a_key_at_all_==")
-        self.plant("the repository's credential", "lab-only-no-token-at-all")
-        self.plant("the password of Argo CD", "lab-only-no-password")
+        self.values |= {
+            "the join token": seed.derive_hex("token", digits=32),
+            "the admin's key": "".join(key.splitlines()[1:-1]),
+            "the Ceph key": "AQD_lab_only_not_a_key_at_all_==",
+            "the repository's credential": "lab-only-no-token-at-all",
+            "the password of Argo CD": "lab-only-no-password",
+        }
 
     def scenario(self, faults=""):
         """Write a scenario with secrets in objects, files, stderr and journals; return its path."""
@@ -99,14 +124,9 @@ class Planted:
                 f"  - {{kind: Secret, namespace: {namespace}, name: planted, "
                 f"merge: {{type: Opaque, data: {{password: {encoded}}}}}}}"
             )
-        env = [
-            {
-                "name": "SMTP_USERPW",
-                "value": self.plant("a pod's environment", random_secret()[:-7]),
-            }
-        ]
-        metadata = {"annotations": {"mail": self.plant("an annotation", random_secret()[:-7])}}
-        value = self.plant("a Helm value", random_secret()[:-7])
+        env = [{"name": "SMTP_USERPW", "value": self.plant("a pod's environment", PLAIN)}]
+        metadata = {"annotations": {"mail": self.plant("an annotation", PLAIN)}}
+        value = self.plant("a Helm value", PLAIN)
         containers = [{"name": "kube-scheduler", "image": "scheduler", "env": env}]
         for kind, namespace, name, merge in (
             ("Pod", "kube-system", "kube-scheduler-rke-cp01", {"spec": {"containers": containers}}),
@@ -126,15 +146,15 @@ class Planted:
 
     def _stderr_messages(self):
         """Yield stderr messages with secrets: named, in a URL, encoded, in prose or truncated."""
+        # A line that starts with `password=` is hidden completely, which would test only one rule.
+        yield "warning"
         yield f"password={self.plant('stderr, a password')}"
         yield f"token: {self.plant('stderr, a token')}"
         yield f"Authorization: Bearer {self.plant('stderr, a bearer')}"
         quoted = urllib.parse.quote(self.plant("stderr, a URL"), safe="")
         yield f"https://admin:{quoted}@git.example/infra"
-        yield f"K10{secrets.token_hex(32)}::server:{self.values['the join token']}"
+        yield f"K10{'0f' * 32}::server:{self.values['the join token']}"
         yield f"the token {self.plant('stderr, in a sentence')} is not valid"
-        fields = {"name": "ADMIN_PASSWORD", "value": self.plant("stderr, a field")}
-        yield json.dumps({"env": [fields]})
         yield f"<adminPassword>{self.plant('stderr, an element')}</adminPassword>"
         yield f"ran sshpass -p {self.plant('stderr, an option')} ssh host"
         yield f"wrong password '{self.plant('stderr, a quotation')}' for admin"
@@ -145,7 +165,12 @@ class Planted:
         for where in ENVIRONMENT.values():
             value = self.plant(where)
             yield f"asked with {value}, {_base64(value)}, {urllib.parse.quote(value, safe='')}"
-        yield f"cut off: {self.plant(ENVIRONMENT['ARGOCD_REPO_TOKEN'])[:-9]}"
+        yield f"tried {self.plant('the environment, a password', AWKWARD)} twice"
+        yield f"cut off: {self.plant(ENVIRONMENT['ARGOCD_REPO_TOKEN'])[:-5]}..."
+        # Evidence ends at `"env":`, so the label and every other secret have to come before it.
+        yield "seen-in-stderr"
+        fields = {"name": "ADMIN_PASSWORD", "value": self.plant("stderr, a field")}
+        yield json.dumps({"env": [fields]})
 
     def _journal(self, node):
         """Return a journal line for the node that contains two secrets."""
@@ -159,6 +184,7 @@ class Planted:
         temporary = self.folder / "tmp"
         temporary.mkdir(exist_ok=True)
         variables = {name: self.plant(options) for name, options in ENVIRONMENT.items()}
+        variables["DB_PASSWORD"] = self.plant("the environment, a password", AWKWARD)
         variables["BUILD_TAG"] = f"password={self.plant('the environment, for the report')}"
         variables["TMPDIR"] = str(temporary)
         with watch_files(temporary, self.temporary_files):
@@ -172,25 +198,39 @@ class Planted:
 
     def found(self, ended):
         """Return the secrets that leaked, in any encoding, to files, console or command lines."""
-        texts = {"the console": ended.text.encode(), **self.temporary_files, **dict(self._files())}
-        return [
-            f"{where}: {name}"
-            for where, text in texts.items()
-            for name, value in self.values.items()
-            if any(form in text for form in forms(value))
-        ]
+        return self.search(self.read_outputs(ended))
 
-    def _files(self):
-        """Yield the name and content of each file in the reports and temporary directories.
+    def search(self, outputs):
+        """Return `OUTPUT: LOCATION` for each secret of which an output has a form or a piece."""
+        whole = {form: where for where, value in self.values.items() for form in forms(value)}
+        leaks = []
+        for name, text in outputs.items():
+            # There are many pieces, and the distinct words are much shorter than the text.
+            words = b" ".join(set(_WORD.findall(text)))
+            locations = {where for piece, where in self.pieces.items() if piece in words}
+            locations |= {where for form, where in whole.items() if form in text}
+            leaks += [f"{name}: {where}" for where in sorted(locations)]
+        return leaks
 
-        Of the lab's own files, only the command log is included, because a secret must never be
-        part of a command line.
-        """
-        lab = self.reports / ".lab"
-        for path in [*self.reports.rglob("*"), *(self.folder / "tmp").rglob("*")]:
-            is_command_log = path.name == "commands.jsonl"
-            if path.is_file() and (is_command_log or not path.is_relative_to(lab)):
-                yield str(path.relative_to(self.folder)), path.read_bytes()
+    def read_outputs(self, ended):
+        """Return the console's text and the content of each file that runs have written."""
+        files = {
+            str(path.relative_to(self.folder)): path.read_bytes()
+            for path in self.folder.glob("*/**/*")
+            if path.is_file() and _is_output(path.relative_to(self.folder))
+        }
+        return {"the console": ended.text.encode(), **self.temporary_files, **files}
+
+
+def _is_output(path):
+    """Return whether the suite wrote this file, or whether it is a part of the simulated cluster.
+
+    The lab's command log counts, because a secret must never be part of a command line. So does
+    the state of a roll, which the suite stores on a host. The lab's snapshot is an input.
+    """
+    if path.parts[:2] == ("reports", ".lab"):
+        return path.name.endswith("commands.jsonl") or path.parts[2] == "rolls"
+    return path.parts[-2:] != ("restore", "rehearsal")
 
 
 @contextmanager

@@ -1,10 +1,10 @@
-"""No secret reaches a file that the suite writes, its console, or a command line."""
+"""Failed gates and their error messages leak no secret, and the search finds a leak."""
 
 import pytest
 
 from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
-from selftests.session.planting import ENVIRONMENT, Planted, forms
+from selftests.secrets.planting import ENVIRONMENT, Planted, forms
 
 pytestmark = pytest.mark.thorough
 

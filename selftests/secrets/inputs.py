@@ -1,0 +1,178 @@
+"""The inputs with secrets that a run gets in addition to those of `Planted.scenario`.
+
+Each text that the suite may quote has a harmless label such as `seen-in-event` next to its secret.
+A label in the output proves that the suite has read the text and has quoted it.
+"""
+
+import json
+
+from selftests.secrets.planting import AWKWARD, IN_URL, PLAIN
+
+CUSTOM_CHECK = """
+import os
+
+import pytest
+
+
+@pytest.mark.health
+def test_login(cluster):
+    password = os.environ["DB_PASSWORD"]
+    print("logging in with", password)
+    assert not password, f"seen-in-check {password} was refused"
+"""
+
+
+def write_inputs(planted, webhook_url):
+    """Write the input files, and return what each `{name}` in a command line stands for."""
+    sudo_password = planted.plant("the sudo password", AWKWARD)
+    contents = {
+        "broken": json.dumps(_build_broken_cluster(planted)),
+        "sudo": json.dumps(_build_sudo_scenario(sudo_password)),
+        "sudo_password": sudo_password,
+        "token": planted.values["the join token"],
+        "webhook": webhook_url,
+    }
+    inputs = {"planted": planted.scenario()}
+    for name, content in contents.items():
+        path = planted.folder / f"{name}.txt"
+        path.write_text(content)
+        path.chmod(0o600)
+        inputs[name] = path
+    inputs["checks"] = planted.folder / "test_site.py"
+    inputs["checks"].write_text(CUSTOM_CHECK)
+    password = planted.plant("an option", IN_URL)
+    inputs["text"] = f"seen-in-option https://ada:{password}@wiki.example.com/changes"
+    return inputs
+
+
+def _build_sudo_scenario(password):
+    """Return a scenario in which sudo needs the password, and hosts repeat it."""
+    noise = {"host": "rke-*", "command": "etcdctl", "text": f"seen-in-sudo {password} again"}
+    return {
+        "name": "sudo needs a password",
+        "faults": [{"sudo-asks": {"password": password}}, {"stderr-noise": noise}],
+    }
+
+
+def _build_broken_cluster(planted):
+    """Return a scenario in which nodes and a pod fail with errors that contain secrets."""
+    # Nothing here will recover, so a roll need not wait for that.
+    timeouts = ("roll_idle", "roll_node", "roll_recovery")
+    limits = [{"limit": {"name": name, "value": 0.1}} for name in timeouts]
+    return {
+        "name": "errors that contain secrets",
+        "faults": [*_break_server(planted), *_break_agents(planted), *limits],
+        "objects": [_build_unready_node(planted), *_build_stuck_pod(planted)],
+    }
+
+
+def _format_fatal_line(message):
+    """Return the line that RKE2 logs before it exits. Go escapes a string much as JSON does."""
+    return f"level=fatal msg={json.dumps(message, ensure_ascii=False)}"
+
+
+def _break_server(planted):
+    """Yield faults with which a server's logs repeat the secrets in its configuration.
+
+    No name or URL gives away those in the journal, so they must be learned from the file.
+    """
+    password = planted.plant("config.yaml, a URL", IN_URL)
+    key = planted.plant("config.yaml, a key", AWKWARD)
+    settings = {
+        "datastore-endpoint": f"postgres://rke2:{password}@db.example.com:5432/rke2",
+        "etcd-s3-secret-key": key,
+    }
+    text = "".join(f"{name}: {json.dumps(value)}\n" for name, value in settings.items())
+    yield {"config-drop-in": {"node": "rke-cp02", "text": text}}
+    logs = {
+        name: _format_fatal_line(
+            f"seen-in-{name} https://ada:{planted.plant(f'the log of {name}', IN_URL)}@example.com"
+        )
+        for name in ("kubelet", "containerd", "etcd", "kube_apiserver")
+    }
+    journal = _format_fatal_line(f"seen-in-config near {password.partition('#')[0]} and {key}")
+    yield {"start-fails": {"node": "rke-cp02", "journal": journal, **logs}}
+
+
+def _break_agents(planted):
+    """Yield faults with which agents' journals repeat the secrets in their other files."""
+    proxy_password = planted.plant("the unit's environment", IN_URL)
+    token = planted.plant("a token file", AWKWARD)
+    registry_password = planted.plant("registries.yaml", AWKWARD)
+    login = {"auth": {"username": "ada", "password": registry_password}}
+    files = [
+        (
+            "rke-platform01",
+            "/etc/default/rke2-agent",
+            f"HTTPS_PROXY=http://ada:{proxy_password}@proxy.example.com:3128\n",
+        ),
+        ("rke-platform01", "/etc/rancher/rke2/join", token),
+        (
+            "rke-platform01",
+            "/etc/rancher/rke2/config.yaml.d/50-token.yaml",
+            "token-file: /etc/rancher/rke2/join\n",
+        ),
+        (
+            "rke-platform02",
+            "/etc/rancher/rke2/registries.yaml",
+            json.dumps({"configs": {"registry.example.com": login}}),
+        ),
+    ]
+    for host, path, text in files:
+        yield {"file-on-host": {"host": host, "path": path, "text": text, "mode": "0600"}}
+    messages = {
+        "rke-platform01": f"seen-in-unit near {proxy_password} and {token}",
+        "rke-platform02": f"seen-in-registries near {registry_password}",
+    }
+    for node, message in messages.items():
+        yield {"start-fails": {"node": node, "journal": _format_fatal_line(message)}}
+
+
+def _build_unready_node(planted):
+    """Return a Node whose condition quotes a proxy's URL."""
+    password = planted.plant("a Node's condition", IN_URL)
+    condition = {
+        "type": "Ready",
+        "status": "False",
+        "reason": "KubeletNotReady",
+        "message": f"seen-in-condition http://ada@example.com:{password}@proxy.example.com:3128",
+    }
+    return {
+        "kind": "Node",
+        "name": "rke-platform03",
+        "merge": {"status": {"conditions": [condition]}},
+    }
+
+
+def _build_stuck_pod(planted):
+    """Return a pod that cannot start, and the event that says why."""
+    in_status = planted.plant("a container's status", IN_URL)
+    in_event = planted.plant("an event", IN_URL)
+    container = {
+        "name": "app",
+        "image": "app:1",
+        "args": [planted.plant("a container's arguments", "--password={}{}")],
+        "env": [{"name": "MAIL", "value": planted.plant("a stuck pod's environment", PLAIN)}],
+    }
+    waiting = {
+        "reason": "ContainerCreating",
+        "message": f"seen-in-status app:{in_status}@tcp(db.example.com:3306)/app",
+    }
+    status = {"name": "app", "ready": False, "restartCount": 0, "state": {"waiting": waiting}}
+    pod = {
+        "metadata": {"creationTimestamp": "now-20m", "uid": "stuck"},
+        "spec": {"nodeName": "rke-cp01", "containers": [container]},
+        "status": {"phase": "Pending", "startTime": "now-20m", "containerStatuses": [status]},
+    }
+    event = {
+        "type": "Warning",
+        "reason": "FailedMount",
+        "message": f"seen-in-event smb://ada:{in_event}@files.example.com/share",
+        "count": 12,
+        "lastTimestamp": "now-1m",
+        "involvedObject": {"kind": "Pod", "namespace": "default", "name": "app", "uid": "stuck"},
+    }
+    return [
+        {"kind": "Pod", "namespace": "default", "name": "app", "merge": pod},
+        {"kind": "Event", "namespace": "default", "name": "app.1", "merge": event},
+    ]

@@ -361,3 +361,11 @@ def test_a_block_is_undone_after_any_error_and_only_then(context, error):
     with pytest.raises(type(error)), context.undo_on_error(undo, "it fails"):
         raise error
     undo.assert_called_once_with(error)
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_no_obstacle_prevents_the_second_attempt_of_a_recovery_step(hosts, context, obstacle):
+    OBSTACLES[obstacle][0](context)
+    hosts.intercept("systemd-run", NO_RESPONSE, times=1)
+    context.change(STEP, recovering=True)
+    assert hosts.changes == [STOP]

@@ -97,3 +97,10 @@ def test_a_release_without_a_uid_does_not_release_the_stop_of_this_log():
     cluster.file = {"state": "released", "uid": "", "why": "an earlier stop"}
     assert "sign-off required" in cluster.run_gate()
     assert [event["state"] for event in cluster.events] == ["set"]
+
+
+def test_a_secret_is_not_taken_for_encrypted_because_of_an_outdated_reply():
+    cluster = CachingCluster(value=ENCRYPTED)
+    assert cluster.run_gate() == "PASS"
+    cluster.value = FakeCluster.value
+    assert cluster.run_gate().startswith("FAIL CLEANUP STOP")

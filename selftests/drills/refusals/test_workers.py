@@ -460,3 +460,18 @@ def test_a_worker_has_not_recovered_while_it_is_not_ready(hosts):
     hosts.kubernetes.ready(REBOOTED, "False")
     with pytest.raises(CheckFailedError, match="Cilium agent are Ready"):
         hosts.build_drill(WorkerReboot).wait_for_recovery()
+
+
+def test_with_another_cni_every_daemonset_must_return_but_no_other_pod():
+    hosts = Workers(other_cluster(without=[Part.CILIUM]))
+    for name, kind in (("canal", "DaemonSet"), ("web", "ReplicaSet")):
+        pod = pod_object(name, REBOOTED, {})
+        owner = {"kind": kind, "name": name, "uid": name, "controller": True}
+        pod["metadata"]["ownerReferences"] = [owner]
+        hosts.kubernetes.pods.append(pod)
+    hosts.effects["log reboot: done"] = lambda: hosts.kubernetes.remove(("canal", "web"))
+    with pytest.raises(
+        CheckFailedError, match="no Ready pod of DaemonSet kube-system/canal"
+    ) as end:
+        run(hosts.build_drill(WorkerReboot))
+    assert "kube-system/web" not in str(end.value)

@@ -67,7 +67,7 @@ SEQUENCES = {
         Run(f"upgrade before {VERSION} --token-file={{token}} {WORKING}", "stderr"),
         Run(f"upgrade next rke-cp01 {WORKING}", "stderr"),
         Run(f"upgrade node rke-cp01 {WORKING}", "stderr"),
-        Run(f"upgrade watch {BROKEN}", "config stderr", 1),
+        Run(f"upgrade watch {BROKEN}", "stderr", 1),
         Run(f"upgrade after {BROKEN}", "condition", 1),
         Run(f"upgrade status --json {WORKING}"),
         Run(f"upgrade abandon '--reason={{text}}' {WORKING}", "option", 4),

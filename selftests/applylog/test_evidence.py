@@ -59,6 +59,7 @@ def test_api_results():
     assert refused["status"] is None
 
 
+@pytest.mark.thorough
 def test_missing_response_has_a_reason():
     request = HostCommand("rke-cp01", "true", 15)
     unanswered = build_entry(

@@ -156,6 +156,7 @@ REPLIES = st.builds(
 )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("gate", GATE_IDS, ids=lambda gate: gate.id)
 @settings(max_examples=40, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())

@@ -139,6 +139,7 @@ def test_a_steady_api_is_a_baseline(stage):
     assert sorted(due) == pytest.approx([slot * 0.05 for slot in range(len(due))])
 
 
+@pytest.mark.thorough
 def test_the_cluster_s_own_sampler_runs_in_real_time(stage):
     link = stage.link(sampler_interval=0.02, sampler_request=5)
     records = []

@@ -44,6 +44,7 @@ def waiver(subject):
     return (Waiver("H25", subject, "Ada", date.max),)
 
 
+@pytest.mark.thorough
 def test_a_healthy_cluster_passes_and_records_its_values(lab):
     result = h25(lab)
     assert (result.verdict, result.findings) == ("PASS", [])
@@ -79,6 +80,7 @@ def test_real_reports(lab, title, failure, cause):
     assert cause in result.text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "finding", "level"),
     [

@@ -123,6 +123,7 @@ def test_a_waiver_for_a_pod_also_covers_its_controller(lab):
     assert [(f.check, f.waived) for f in findings] == [("H17", True), ("H30", True)]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("updated_before", "codes"), [(1, set()), (2, {"H30.rollout"})])
 def test_a_rollout_that_is_active_but_makes_no_progress_is_stuck(lab, updated_before, codes):
     def rollout(updated):
@@ -176,6 +177,7 @@ def test_kernel_oom_kills_are_reported_when_their_counter_grows(lab):
     assert result.codes == {"H14.kernel"}
 
 
+@pytest.mark.thorough
 @given(
     st.integers(0, 10**6), st.sampled_from([("m", 0.001), ("k", 1e3), ("Mi", 2**20), ("e3", 1e3)])
 )

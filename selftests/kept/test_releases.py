@@ -40,6 +40,7 @@ def run_green(checkout, *arguments):
     return result
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", RELEASES)
 def test_names_and_calls(release, tmp_path):
     for line in (checkout_of(release, tmp_path) / "api.txt").read_text().splitlines():

@@ -36,6 +36,7 @@ def python(*words):
     return subprocess.check_output([sys.executable, *words], cwd=ROOT, text=True, timeout=60)
 
 
+@pytest.mark.thorough
 def test_options():
     output = suite("--help").text
     for name, shape in offered("option").items():
@@ -43,6 +44,7 @@ def test_options():
         assert re.search(f"(?m)^  {name}{value}", output), name
 
 
+@pytest.mark.thorough
 def test_markers():
     output = re.findall(r"(?m)^@pytest\.mark\.(\S+):", suite("--markers").text)
     assert set(offered("marker")) <= set(output)
@@ -156,6 +158,7 @@ def test_defaults_of_the_limits():
     assert limits == {key: f"default={getattr(Limits(), key.split('.')[1])}" for key in limits}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "part", ["fixtures.session.guard", "fixtures.session.provide", "lab.plugin"]
 )

@@ -102,6 +102,7 @@ def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path,
     assert [path for path in files if SECRET.encode() in path.read_bytes()] == []
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("option", "reason"),
     [
@@ -123,6 +124,7 @@ def test_a_refused_run_prints_json_updates_the_metrics_and_notifies(tmp_path, ho
     assert list(tmp_path.rglob("*.html")) == []
 
 
+@pytest.mark.thorough
 def test_scheduled_runs_do_not_overlap(tmp_path, hook):
     with ExitStack() as stack:
         assert state.try_lock_scheduled_run(tmp_path / "r", "wetopi", stack)

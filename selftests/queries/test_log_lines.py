@@ -76,6 +76,7 @@ def test_no_input_raises(line):
     parse_log_line(line)
 
 
+@pytest.mark.thorough
 @given(
     st.sampled_from(["info", "error", "fatal"]),
     st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\x1b")),
@@ -85,6 +86,7 @@ def test_a_quoted_message_round_trips(level, message):
     assert (parsed.level, parsed.message) == (level, message)
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=40))
 def test_unquoted_text_is_unchanged(content):
     assert unquote_go_string(f"x{content}") == f"x{content}"

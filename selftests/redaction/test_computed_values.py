@@ -66,6 +66,7 @@ def test_config_values_are_those_in_the_file(redactor, config, expected):
     assert redactor.redact_text(json.dumps(["kubernetesmaster"])) == '["kubernetesmaster"]'
 
 
+@pytest.mark.thorough
 def test_a_misplaced_secret_can_be_compared_but_is_not_shown(redactor):
     values = observe(Rke2, "cni: none\n  Zq7vKd93mXw2").config_values(wetopi().nodes[0])
     assert values == {"cni": ("none Zq7vKd93mXw2",)}

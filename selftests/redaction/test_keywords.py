@@ -30,6 +30,7 @@ def test_every_keyword_has_its_start_listed(piece):
         assert (0 in find_secret_names(name)) is is_secret
 
 
+@pytest.mark.thorough
 def test_folding_keeps_the_length_and_agrees_with_patterns_that_ignore_case():
     alphabet = "".join(map(chr, range(0x110000)))
     assert len(fold_case(alphabet)) == len(alphabet)

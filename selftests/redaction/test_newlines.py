@@ -37,6 +37,7 @@ def test_each_line_that_is_given_to_the_console_stays_one_line(separator, monkey
     assert len(sanitize_output_line(f"p{separator}GREEN").splitlines()) == 1
 
 
+@pytest.mark.thorough
 def test_very_long_text_is_truncated_with_a_note():
     cleaned = sanitize_output("a b\n" * 1_000_000)
     assert len(cleaned) < 300_000

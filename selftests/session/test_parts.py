@@ -46,6 +46,7 @@ def get_row(log, claim):
     return next(row for row in compute_done_progress(log).items if claim in row.criterion.claim)
 
 
+@pytest.mark.thorough
 def test_with_any_parts_a_task_waits_only_for_earlier_tasks():
     generator = random.Random(1)
     for _ in range(100):

@@ -130,6 +130,7 @@ def test_a_failed_gate_shows_its_stop_clause_and_separate_streams(report):
     assert "STOP" not in report.evidence("B.3")
 
 
+@pytest.mark.thorough
 def test_hostile_output_is_text_in_every_part_of_the_page(report):
     details = "".join(report.evidence(f"B.{number}") for number in range(1, 9))
     embedded_data = json.dumps([report.tests, report.environment])

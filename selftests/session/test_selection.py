@@ -7,6 +7,9 @@ import pytest
 from rke2_acceptance.gates import GATES
 from selftests.session.suite import WETOPI, suite
 
+pytestmark = pytest.mark.thorough
+
+
 RUNBOOK = [gate.id for gate in GATES]
 
 
@@ -25,7 +28,6 @@ def test_a_run_without_a_target_exits_4_and_names_both_options():
     assert "Traceback" not in result.text
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     "args",
     [
@@ -58,12 +60,10 @@ def test_gates_can_be_named():
     assert planned("--gate=C.4,B.1", "--gate=B.6") == ["B.1", "B.6", "C.4"]
 
 
-@pytest.mark.thorough
 def test_nothing_selected_is_exit_5():
     assert suite("-m", "gate_g and not gate_g", f"--inventory={WETOPI}").status == 5
 
 
-@pytest.mark.thorough
 def test_the_environment_can_name_the_inventory(tmp_path):
     result = suite("--plan", "--gate=B.1", cwd=tmp_path, RKE2_INVENTORY=WETOPI)
     assert result.status in {4, 5}
@@ -72,7 +72,6 @@ def test_the_environment_can_name_the_inventory(tmp_path):
     assert "$RKE2_INVENTORY" in result.text
 
 
-@pytest.mark.thorough
 def test_the_plan_contacts_nothing_and_logs_nothing(tmp_path):
     result = suite("--plan", "-m", "gate_c", f"--inventory={WETOPI}", f"--reports={tmp_path}/r")
     assert result.status == 0
@@ -81,20 +80,17 @@ def test_the_plan_contacts_nothing_and_logs_nothing(tmp_path):
     assert not (tmp_path / "r").exists()
 
 
-@pytest.mark.thorough
 def test_the_rules_for_gates_do_not_apply_to_selftests():
     result = suite("selftests/session/test_prerequisites.py", "-q", "-k", "order")
     assert result.status == 0, result.text
 
 
-@pytest.mark.thorough
 def test_a_gate_can_be_selected_by_its_id_as_a_keyword(tmp_path):
     result = suite("--lab", f"--reports={tmp_path}", "-k", "0.7")
     assert (result.status, "PASS  0.7" in result.text) == (0, True), result.text
     assert list(tmp_path.rglob("*.html"))
 
 
-@pytest.mark.thorough
 def test_a_plan_without_workers_has_no_gate_of_a_worker(tmp_path):
     result = suite("--lab", "--lab-nodes=3", f"--reports={tmp_path}", "--plan", "-m", "gate_d")
     assert result.status == 0, result.text

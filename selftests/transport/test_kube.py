@@ -28,7 +28,10 @@ def test_a_get_sends_the_expected_headers_and_returns_the_body(kube):
     assert b"authorization" not in received.head.lower()
 
 
-@pytest.mark.parametrize("status", [302, 401, 403, 404, 410, 429, 500, 503])
+# A 429 is retried until the request's time is up.
+@pytest.mark.parametrize(
+    "status", [302, 401, 403, 404, 410, pytest.param(429, marks=pytest.mark.thorough), 500, 503]
+)
 def test_every_status_is_returned_and_only_429_is_retried(kube, status):
     extra = "Retry-After: 0\r\nLocation: https://10.72.0.20:6443/elsewhere\r\n"
     api = kube.serve(responding_with(b"nope", status, extra))

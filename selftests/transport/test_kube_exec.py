@@ -137,6 +137,7 @@ def test_a_malformed_status_is_not_an_exit_code(kube, status):
     assert_no_response(kube.execute(), "exit status cannot be parsed")
 
 
+@pytest.mark.thorough
 @given(st.binary(max_size=200))
 def test_arbitrary_bytes_never_become_an_exit_code(status):
     buffer = ExecOutputBuffer(1000)

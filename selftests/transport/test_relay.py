@@ -41,6 +41,7 @@ def test_a_pooled_connection_leaves_a_server_that_becomes_reserved(client, tmp_p
     assert list_hosts_that_ran(tmp_path, RELAY_COMMAND) == ["cp-2", "cp-3"]
 
 
+@pytest.mark.thorough
 def test_a_reserved_server_is_used_if_there_is_no_other_host(client):
     client.bastion.set_reserved_nodes(node.name for node in client.cluster.nodes)
     assert client.send_uncached(VERSION).status == 200

@@ -96,6 +96,7 @@ def test_a_field_of_the_wrong_type_is_a_parse_error(path, value):
         application({path: value})
 
 
+@pytest.mark.thorough
 @given(st.text(), st.sampled_from(["Synced", "OutOfSync", "Unknown"]))
 def test_status_text_is_parsed_unchanged(text, sync):
     raw_status = {"resources": [{"name": text, "status": sync}], "conditions": [{"message": text}]}

@@ -19,6 +19,7 @@ def remove_app_labels(world):
         pod["metadata"]["labels"].pop("k8s-app", None)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "message"),
     [

@@ -221,6 +221,7 @@ def test_is_normalized_subpath(path, below):
     assert is_normalized_subpath(path, DIRECTORY) is below
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=80))
 def test_any_text_parses_or_raises_parse_error(text):
     with suppress(ParseError):

@@ -99,6 +99,7 @@ def test_the_resolver_address_is_never_an_answer(server, errors, between):
     assert len(parsed_errors) == len(errors)
 
 
+@pytest.mark.thorough
 @given(SERVERS, st.lists(ADDRESSES, min_size=1, max_size=4), st.booleans(), st.lists(ERRORS))
 def test_every_answer_counts_in_its_order(server, addresses, numbered, errors):
     rows = [

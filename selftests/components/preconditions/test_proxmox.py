@@ -94,6 +94,7 @@ def test_an_incomplete_tree_is_rejected(text):
         parse_snapshot_names(text)
 
 
+@pytest.mark.thorough
 @quick
 @given(st.text())
 def test_any_description_is_only_a_description(text):

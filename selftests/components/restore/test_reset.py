@@ -288,6 +288,7 @@ def test_invalid_utf8_does_not_hide_the_success_message():
     assert evaluate_reset(run).state is ResetState.SUCCEEDED
 
 
+@pytest.mark.thorough
 @given(st.lists(st.text(max_size=60), max_size=6))
 def test_any_output_gets_a_printable_verdict(lines):
     verdict = evaluate(1, "\n".join(lines))

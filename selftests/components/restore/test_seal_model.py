@@ -9,6 +9,7 @@ from selftests.components.restore.seal_model import Rules, search
 ALL = Rules(**{field.name: True for field in fields(Rules)})
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("faults", [2, pytest.param(5, marks=pytest.mark.thorough)])
 def test_no_second_cluster_and_no_silent_stop(faults):
     states, _, violations = search(ALL, faults)

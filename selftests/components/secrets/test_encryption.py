@@ -217,6 +217,7 @@ def test_a_key_name_may_have_colons():
     assert parsed.active == f"AES-CBC {name}"
 
 
+@pytest.mark.thorough
 @given(
     st.text(max_size=120) | st.builds(lambda a, b: TEXT[:a] + TEXT[b:], *[st.integers(0, 200)] * 2)
 )

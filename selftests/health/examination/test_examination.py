@@ -71,6 +71,7 @@ def test_the_labs_fault_survives_a_restart(lab, name, unit):
     assert explanation.logged == (f"journal: {BAD_FLAG}",)
 
 
+@pytest.mark.thorough
 def test_a_clean_stop_is_reported_as_that(lab):
     explanation = examine(lab, fault("server-stopped", node=SERVER))
     assert "stopped cleanly" in explanation.examined[0]
@@ -134,6 +135,7 @@ def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
         assert sum(BAD_FLAG in notice for notice in notices) == count
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("code", "is_explained"),
     [("H10.stopped", True), ("H10.unresponsive", False), ("H10.member", False)],

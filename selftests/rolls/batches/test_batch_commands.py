@@ -9,6 +9,9 @@ import pytest
 from selftests.rolls.engine.test_roll_commands import BEFORE, Operator
 from selftests.session.suite import WETOPI, log_lines
 
+pytestmark = pytest.mark.thorough
+
+
 SERVERS = ("rke-cp01", "rke-cp02", "rke-cp03")
 FIRST, SECOND, THIRD = "rke-platform01", "rke-platform02", "rke-platform03"
 # The fake cluster has no API, so every agent fits.
@@ -38,7 +41,6 @@ def write_inventory(operator, **limits):
     return path
 
 
-@pytest.mark.thorough
 def test_no_wait_exits_1_while_the_first_agent_goes_alone_and_records_no_failure(upgrade):
     upgrade.skip_to(f"reserved {FIRST}")
     events = upgrade.events
@@ -49,7 +51,6 @@ def test_no_wait_exits_1_while_the_first_agent_goes_alone_and_records_no_failure
     assert "FAIL" not in {line.get("verdict") for line in log_lines(upgrade.reports, "wetopi")}
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("line", ["upgrade next", "upgrade next --resume"])
 def test_two_callers_that_race_get_one_agent_each(upgrade, line):
     upgrade.skip_to(f"node-passed {FIRST}")
@@ -66,7 +67,6 @@ def test_two_callers_that_race_get_one_agent_each(upgrade, line):
     assert (status["reserved"], status["in_progress"]) == (SECOND, [SECOND, THIRD])
 
 
-@pytest.mark.thorough
 def test_next_waits_until_the_reserved_agent_has_passed(upgrade):
     upgrade.skip_to(f"reserved {FIRST}")
     wait = upgrade.begin("upgrade next", inventory=write_inventory(upgrade))
@@ -76,14 +76,12 @@ def test_next_waits_until_the_reserved_agent_has_passed(upgrade):
     assert upgrade.events[-2:] == [f"node-passed {FIRST}", f"reserved {SECOND}"]
 
 
-@pytest.mark.thorough
 def test_next_is_not_done_while_an_agent_is_reserved(upgrade):
     upgrade.skip_to(f"node-passed {FIRST}", f"node-passed {SECOND}", f"reserved {THIRD}")
     inventory = write_inventory(upgrade, roll_node=0.1, roll_recovery=0.1)
     assert "have not passed yet" in upgrade.run("upgrade next", inventory=inventory, status=1)
 
 
-@pytest.mark.thorough
 def test_a_failure_releases_nothing_more_but_the_others_finish(upgrade):
     upgrade.skip_to(f"node-passed {FIRST}", f"reserved {SECOND}", f"node-failed {FIRST}")
     assert f"{FIRST} did not pass" in upgrade.run("upgrade next", status=1)
@@ -91,7 +89,6 @@ def test_a_failure_releases_nothing_more_but_the_others_finish(upgrade):
     assert f"{FIRST} did not pass" in upgrade.run(f"upgrade next {THIRD}", status=1)
 
 
-@pytest.mark.thorough
 def test_a_gate_that_fails_beside_a_reserved_agent_only_defers(upgrade):
     upgrade.skip_to(f"node-passed {FIRST}", f"reserved {SECOND}")
     text = upgrade.run("upgrade next --no-wait", *PLUGIN, first="fail(roll)", status=1)
@@ -99,7 +96,6 @@ def test_a_gate_that_fails_beside_a_reserved_agent_only_defers(upgrade):
     assert upgrade.events[-1] == f"reserved {SECOND}"
 
 
-@pytest.mark.thorough
 def test_before_changes_the_number_and_otherwise_keeps_it(upgrade):
     upgrade.run(BEFORE)
     assert upgrade.roll.parallel == 2
@@ -107,7 +103,6 @@ def test_before_changes_the_number_and_otherwise_keeps_it(upgrade):
     assert upgrade.roll.parallel == 1
 
 
-@pytest.mark.thorough
 def test_a_roll_with_parallel_1_has_no_settings(tmp_path):
     operator = Operator(tmp_path)
     operator.run(BEFORE, "--parallel=1")

@@ -110,6 +110,7 @@ def test_every_gate_that_it_names_exists():
     assert declared >= GENERAL_GATES | TARGET_GATES
 
 
+@pytest.mark.thorough
 def test_maintenance_points_to_the_upgrade_command(tmp_path):
     ended = suite(*to_pytest_arguments("maintenance", ["check"]), f"--reports={tmp_path}")
     assert ended.status == 4

@@ -166,6 +166,7 @@ def test_list_and_explain_know_the_gates_of_a_roll(capsys):
     assert "--accept='before.budgets: REASON'" in output
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType, RollEvent
+from rke2_acceptance.rolls.events import PARALLEL_KINDS, EventType, RollEvent
 from rke2_acceptance.rolls.state import NodeStatus, replay_events
 from selftests.rolls.test_skips import AGENTS, CLUSTER, SERVERS, skip
 from selftests.rolls.test_store import NOW, build_event, build_opening
@@ -276,3 +276,59 @@ def test_a_roll_keeps_what_before_has_skipped_and_accepted():
 def test_a_stored_event_with_a_field_of_the_wrong_type_is_refused(key):
     with pytest.raises(ValueError, match="not an event of a roll"):
         RollEvent.from_json(VIOLATION.to_json() | {key: 7})
+
+
+@pytest.mark.parametrize(
+    ("events", "versions", "expected"),
+    [
+        (passed(S1), {S1: OLD, S2: OLD}, True),
+        ([*failed(S1), *reserved(S1)], {S1: OLD, S2: OLD}, True),
+        ([], {S1: OLD, S2: OLD}, False),
+        (reserved(S1), {S1: OLD, S2: OLD}, False),
+        (failed(S1), {S1: TARGET, S2: OLD}, False),
+        (failed(S1), {S1: OLD, S2: TARGET}, False),
+        (failed(S1), {S1: OLD}, False),
+    ],
+)
+def test_an_upgrade_is_rolled_back_only_if_every_node_has_its_old_version(
+    events, versions, expected
+):
+    roll = build_roll(events, order=[S1, S2], facts={"versions": {S1: OLD, S2: OLD}})
+    assert rules.is_back_on_old_versions(roll, versions) is expected
+
+
+@pytest.mark.parametrize(
+    ("events", "expected"),
+    [
+        ([*reserved(A2), skip(A2)], 1),
+        ([*failed(A2), skip(A2)], 1),
+        ([*passed(A2), skip(A2)], 1),
+        ([*reserved(A2, A3), skip(A2), *passed(A3)], 1),
+        ([*reserved(A2), skip(A2), *reserved(A3), *passed(A3)], 2),
+        ([*reserved(A2), skip(A2), *reserved(A3), *passed(A3), skip(A3)], 1),
+        ([build_event(EventType.VIOLATION, A2), skip(A2)], 2),
+    ],
+)
+def test_after_a_changed_node_is_skipped_a_new_node_must_pass_alone(events, expected):
+    assert rules.get_batch_size(build_roll([*IN_BATCHES, *events]), CLUSTER) == expected
+
+
+def test_neither_a_replacement_nor_a_key_rotation_may_run_in_batches():
+    assert set(PARALLEL_KINDS) == {"upgrade", "restart", "reboot", "certificates"}
+
+
+def test_the_age_of_before_is_measured_by_the_clock_of_the_host():
+    long_ago = NOW - timedelta(seconds=CLUSTER.limits.roll_start_max_age + 1)
+    events = [replace(allow_batches(1), converted_at=long_ago)]
+    assert_decision(
+        events, lambda roll: rules.explain_next_refusal(roll, S1, CLUSTER, NOW, str), "minutes ago"
+    )
+
+
+@pytest.mark.parametrize(
+    ("opening", "arguments"),
+    [({}, f"before --to={TARGET}"), ({"kind": "reboot", "target": None}, "before reboot")],
+)
+def test_a_stopped_roll_names_the_command_that_resumes_it(opening, arguments):
+    refusal = rules.explain_next_refusal(build_roll([VIOLATION], **opening), S1, CLUSTER, NOW, str)
+    assert refusal.hint.endswith(f"run: {arguments}")

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.health.skipped import excuse_skipped
+from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -16,6 +17,7 @@ from rke2_acceptance.rolls.checks.versions import _names_other_release
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus, replay_events
 from rke2_acceptance.rolls.store import RollStore
+from selftests.components.world import wetopi
 from selftests.rolls.test_store import EXAMPLES, LocalHosts, build_event, build_opening, open_roll
 
 CLUSTER = load_inventory(EXAMPLES / "load-balancer.yaml")
@@ -127,3 +129,34 @@ def test_only_what_a_skipped_node_explains_is_excused(fields, is_excused):
 )
 def test_only_a_tag_can_name_another_release(image, is_other):
     assert _names_other_release(image, "v1.36.4+rke2r1") == is_other
+
+
+def test_a_skipped_node_is_still_contacted_if_others_are_reached_through_it():
+    door, behind = AGENTS[:2]
+    login = Login(via=door)
+    nodes = (replace(node, login=login) if node.name == behind else node for node in CLUSTER.nodes)
+    cluster = leave_out_nodes(replace(CLUSTER, nodes=tuple(nodes)), [door], SERVERS[0])
+    assert [node.unreachable_reason for node in cluster.skipped_nodes] == [None]
+
+
+@pytest.mark.parametrize(
+    ("skipped", "state_host", "admin_host", "operations"),
+    [
+        (SERVERS[2], SERVERS[1], SERVERS[0], {"kubeconfig", "snapshots"}),
+        (SERVERS[0], SERVERS[0], SERVERS[0], {"kubeconfig", "snapshots"}),
+        (SERVERS[0], SERVERS[1], SERVERS[1], {"snapshots"}),
+    ],
+)
+def test_the_admin_host_and_its_kubeconfig_are_given_up_only_if_it_is_not_contacted(
+    skipped, state_host, admin_host, operations
+):
+    paths = {"kubeconfig": "/config", "snapshots": "/snapshots"}
+    cluster = replace(CLUSTER, entry_node=SERVERS[0], operations=paths)
+    reduced = leave_out_nodes(cluster, [skipped], state_host)
+    assert (reduced.admin_host, set(reduced.operations)) == (admin_host, operations)
+
+
+def test_a_bastion_keeps_its_kubeconfig_whatever_is_skipped():
+    cluster = replace(wetopi(), operations={"kubeconfig": "/config"})
+    reduced = leave_out_nodes(cluster, [cluster.admin_host, "rke-cp01"], "")
+    assert reduced.operations == {"kubeconfig": "/config"}

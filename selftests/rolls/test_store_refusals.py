@@ -3,7 +3,7 @@
 import json
 import shlex
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -19,6 +19,7 @@ S1, S2, S3 = SERVERS
 OPENED = build_opening(CLUSTER)
 RESERVED = build_event(EventType.RESERVED, S1)
 CLOSED = build_event(EventType.ABANDONED)
+BEFORE_YEAR_ONE = datetime.fromisoformat("0001-01-01T00:00:00+10:00")
 CLOCK = f"{NOW.timestamp():.0f}"
 
 
@@ -93,6 +94,8 @@ def read_store(hosts, **options):
         (3, "{", "00000003.json is truncated"),
         (3, "[]", "00000003.json is malformed"),
         (3, "{}", "00000003.json is malformed"),
+        (3, "[" * 200_000, "00000003.json is"),
+        (3, format_event(3, replace(RESERVED, at=BEFORE_YEAR_ONE)), "00000003.json is malformed"),
         (3, format_event(2, RESERVED), "the number of another event"),
         (3, format_event(3, replace(RESERVED, roll_id="other")), "belongs to another roll"),
         (3, format_event(3, replace(RESERVED, node="unknown")), "event is incomplete"),
@@ -330,3 +333,79 @@ def test_an_event_is_refused_if_the_roll_was_removed_meanwhile():
     hosts._run = lambda request: replace(run(request), stdout=CLOCK.encode())
     with pytest.raises(RollConflictError, match="was removed"):
         store.append(RESERVED)
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [
+        {"type": EventType.NODE_FAILED},
+        {"at": NOW + timedelta(seconds=1)},
+        {"operator": "another"},
+        {"data": {"facts": {"boot": "1"}}},
+    ],
+    ids=["type", "at", "operator", "data"],
+)
+def test_an_event_that_differs_in_one_field_is_not_taken_for_ours(difference):
+    hosts = StoredRolls({S1: [OPENED]})
+    store = read_store(hosts)
+    hosts.store(S1, replace(RESERVED, **difference))
+    with pytest.raises(RollConflictError):
+        store.append(RESERVED)
+
+
+def test_opening_a_roll_uses_no_cached_reply():
+    hosts = StoredRolls()
+    hosts.send = StoredRolls().refresh
+    store = read_store(hosts)
+    hosts.store(S3, OPENED)
+    with pytest.raises(RollConflictError, match="opened first"):
+        store.open_roll(build_later_opening(), {})
+    assert len(hosts.files[S1]) == 2
+
+
+def test_a_roll_that_was_opened_at_the_same_time_supersedes_nothing():
+    other = replace(build_later_opening(settings={"skipped": {S2: "dead"}}), at=NOW)
+    hosts = StoredRolls({S1: [other, replace(CLOSED, roll_id="second")], S2: [OPENED]})
+    assert RollStore(CLUSTER, hosts).read().is_open
+
+
+def test_a_new_roll_removes_the_events_and_the_baseline_of_the_previous_one(tmp_path):
+    store = open_roll(CLUSTER, LocalHosts(tmp_path))
+    store.append(CLOSED)
+    roll = store.open_roll(build_later_opening(), {"roll": "second"})
+    names = {path.name for path in tmp_path.glob("**/roll/*")}
+    assert names == {"00000003.json", "00000003.stored", f"{roll.baseline_sha256}.baseline"}
+
+
+def test_a_roll_stays_open_if_the_previous_one_cannot_be_removed():
+    hosts = StoredRolls({S1: [OPENED, CLOSED]})
+    run = hosts._run
+    failures = []
+
+    def fail_to_remove(request):
+        if "rm -f 00000001.json" not in request.command:
+            return run(request)
+        failures.append(request.host)
+        return NoResponse(request, "the connection was lost", NOW, 0)
+
+    hosts._run = fail_to_remove
+    assert read_store(hosts).open_roll(build_later_opening(), {}).is_open
+    assert failures == [S1]
+
+
+def test_a_roll_that_is_set_aside_keeps_its_files(tmp_path):
+    store = open_roll(CLUSTER, LocalHosts(tmp_path))
+    store.set_aside(S1)
+    assert list(tmp_path.glob("**/roll")) == []
+    assert len(list(tmp_path.glob("**/roll.damaged-*/00000001.json"))) == 1
+
+
+def test_a_roll_that_could_not_be_set_aside_is_reported(tmp_path):
+    with pytest.raises(InconclusiveError):
+        RollStore(CLUSTER, LocalHosts(tmp_path)).set_aside(S1)
+
+
+def test_a_server_that_the_last_roll_skipped_may_stay_unreachable():
+    hosts = StoredRolls({S1: [build_opening(CLUSTER, settings={"skipped": {S3: "dead"}}), CLOSED]})
+    hosts.unreachable = {S3}
+    assert not RollStore(CLUSTER, hosts).read().is_open

@@ -16,7 +16,11 @@ from rke2_acceptance.queries.kube.workloads import Job
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.rolls.checks import pacing, watch, withdrawal
 from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.transport.errors import ChannelRefusedError, TransportError
+from rke2_acceptance.transport.errors import (
+    ChannelRefusedError,
+    ResponseTimeoutError,
+    TransportError,
+)
 from selftests.rolls.test_gate_refusals import build_context, run_check
 from selftests.rolls.test_rule_refusals import A1, S1, S2, S3, build_roll, failed, passed, reserved
 from selftests.rolls.test_skips import AGENTS, CLUSTER, SERVERS, skip
@@ -293,3 +297,72 @@ def test_watch_takes_the_lock_only_from_a_run_of_its_roll_that_is_known_to_be_de
         pacing.require_own_lock(locks)
     assert locks.locked is False
     assert locks.owner.items() >= {"roll": "first", "log_inode": place["log_inode"]}.items()
+
+
+def watch_ports(cluster=CLUSTER):
+    """Return a monitor, its transport, and a dict of the error for each (server, port)."""
+    errors = {}
+    names = {str(node.address): node.name for node in cluster.nodes}
+
+    def open_tunnel(address, port, _timeout):
+        if error := errors.get((names[address], port)):
+            raise error
+        return SimpleNamespace(close=lambda: None)
+
+    transport = MagicMock(tunnel_origin="bastion", open_tunnel=open_tunnel)
+    return watch.ServerMonitor(cluster, transport), transport, errors
+
+
+def close_port(port, *names):
+    return {(name, port): ChannelRefusedError("Connection refused") for name in names}
+
+
+@pytest.mark.parametrize("port", [6443, 2379, 9345])
+def test_a_server_is_down_if_any_one_of_its_ports_is_closed(port):
+    monitor, _, errors = watch_ports()
+    errors.update(close_port(port, S1, S2))
+    monitor.observe()
+    assert monitor.overlap == dict.fromkeys([S1, S2], f"port {port}: connection refused")
+    assert monitor.rounds == 2
+
+
+def test_a_port_that_was_never_open_from_this_origin_proves_nothing():
+    monitor, transport, errors = watch_ports()
+    monitor.observe()
+    transport.tunnel_origin = "another"
+    errors.update(close_port(2379, S1, S2, S3))
+    monitor.observe()
+    assert monitor.overlap == {}
+
+
+def test_a_server_without_etcd_is_not_down_because_that_port_is_closed():
+    nodes = (replace(node, has_etcd=False) if node.name == S2 else node for node in CLUSTER.nodes)
+    monitor, _, errors = watch_ports(replace(CLUSTER, nodes=tuple(nodes)))
+    errors.update(close_port(2379, S1, S2))
+    monitor.observe()
+    assert monitor.overlap == {}
+
+
+def test_the_first_overlap_is_kept():
+    monitor, _, errors = watch_ports()
+    for names in ([S1, S2], [S3]):
+        errors.update(close_port(6443, *names))
+        monitor.observe()
+    assert monitor.overlap.keys() == {S1, S2}
+
+
+def test_a_round_does_not_count_if_its_origin_changed_meanwhile():
+    monitor, transport, errors = watch_ports()
+    errors.update(close_port(6443, S1, S2))
+    transport.round_trip = lambda _: setattr(transport, "tunnel_origin", "another")
+    monitor.observe()
+    assert (monitor.overlap, monitor.rounds) == ({}, 0)
+
+
+@pytest.mark.parametrize(("cause", "expected"), [("", {S1, S2}), ("bastion", set())])
+def test_a_timeout_counts_unless_the_connection_caused_it(cause, expected):
+    monitor, _, errors = watch_ports()
+    for name in (S1, S2):
+        errors[name, 6443] = ResponseTimeoutError("no response", cause=cause)
+    monitor.observe()
+    assert monitor.overlap.keys() == expected

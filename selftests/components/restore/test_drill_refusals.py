@@ -5,10 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.components.etcd.etcd import NodeEtcdView
-from rke2_acceptance.components.restore.preflight import (
-    ENVIRONMENT_FILES,
-    require_restore_preconditions,
-)
+from rke2_acceptance.components.restore.preflight import require_restore_preconditions
 from rke2_acceptance.components.restore.restore import RestoreDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
@@ -82,7 +79,11 @@ def test_the_reset_has_its_path_and_environment_and_no_time_limit(servers):
     command = servers.commands[SENT_RESET].command
     assert command.endswith(f" --cluster-reset-restore-path={PATH}'")
     settings = ["Type=oneshot", "RemainAfterExit=yes", "TimeoutStartSec=infinity"]
-    settings += [f"EnvironmentFile=-{path}" for path in ENVIRONMENT_FILES]
+    settings += [
+        "EnvironmentFile=-/etc/default/rke2-server",
+        "EnvironmentFile=-/etc/sysconfig/rke2-server",
+        "EnvironmentFile=-/usr/local/lib/systemd/system/rke2-server.env",
+    ]
     assert {"--no-block", *(f"--property={setting}" for setting in settings)} <= {*command.split()}
 
 

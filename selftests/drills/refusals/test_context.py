@@ -369,3 +369,25 @@ def test_no_obstacle_prevents_the_second_attempt_of_a_recovery_step(hosts, conte
     hosts.intercept("systemd-run", NO_RESPONSE, times=1)
     context.change(STEP, recovering=True)
     assert hosts.changes == [STOP]
+
+
+@pytest.mark.parametrize(
+    ("active", "sub"), [("inactive", "waiting"), ("active", "running"), ("active", "elapsed")]
+)
+def test_both_states_of_a_timer_must_show_that_it_is_armed(hosts, context, drill, active, sub):
+    context.arm(drill.undo())
+    hosts.units[TARGET, TIMER] = ("loaded", active, sub)
+    with pytest.raises(InconclusiveError, match="the undo timer fired"):
+        context.require_still_armed(drill.undo())
+
+
+def test_the_unit_of_a_step_keeps_its_result(hosts, context):
+    context.change(STEP)
+    (command,) = (request.command for request in hosts.sent if "systemd-run" in request.command)
+    assert {"--property=Type=oneshot", "--property=RemainAfterExit=yes"} <= {*command.split()}
+
+
+def test_the_timer_fires_on_time(drill):
+    drill.undo_after = 89.5
+    options = drill.undo().arm_request.command.split()
+    assert {"--on-active=90s", "--timer-property=AccuracySec=1s"} <= {*options}

@@ -37,6 +37,10 @@ REBOOTS = [
     ("systemctl reboot", StepMode.BLOCKING),
     ("systemctl --force poweroff", StepMode.BACKGROUND),
     ("/sbin/reboot", StepMode.BLOCKING),
+    ("halt", StepMode.BLOCKING),
+    ("sh -c 'reboot'", StepMode.BLOCKING),
+    ("sh -c 'sync && reboot'", StepMode.BLOCKING),
+    ("sh -c 'sync || reboot'", StepMode.BLOCKING),
     ("sh -c 'sync; shutdown -r now'", StepMode.BACKGROUND),
 ]
 SERVER_STOPS = [

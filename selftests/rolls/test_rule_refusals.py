@@ -119,6 +119,8 @@ def test_a_node_that_has_begun_may_always_be_checked(events):
         ([*IN_BATCHES, *reserved(A2, A3), allow_batches(1)], A2, True, ""),
         ([*IN_BATCHES, *reserved(A2), *failed(S1)], A2, True, f"{S1} did not pass"),
         ([*IN_BATCHES, *reserved(A2, S1)], S1, True, f"{A2} is reserved"),
+        ([allow_batches(2), *failed(S1), *reserved(S2)], S1, True, f"{S2} is reserved"),
+        ([allow_batches(2), *AT_AGENTS, *failed(A1), *reserved(A2)], A1, True, f"{A2} is reserved"),
         ([*IN_BATCHES, *failed(A2), *reserved(A3)], A2, True, ""),
         ([*IN_BATCHES, *failed(A2), *reserved(A3, A4)], A2, True, f"{A3} is reserved"),
     ],

@@ -226,3 +226,10 @@ def test_a_unit_that_was_not_printed_completely_is_inconclusive(tmp_path):
     shell.write("bin/systemctl", f"#!/bin/sh\ncat {tmp_path}/unit\nexit 1\n")
     with pytest.raises(InconclusiveError):
         ServerSetups(wetopi(), shell).on_node(node(HOST))
+
+
+def test_the_unit_is_read_as_a_secret_because_it_may_contain_a_token(tmp_path):
+    shell = ShellClient(tmp_path)
+    ServerSetups(wetopi(), shell).on_node(node(HOST))
+    (request,) = (item for item in shell.requests if item.command.startswith("systemctl cat "))
+    assert request.secret

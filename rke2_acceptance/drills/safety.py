@@ -28,13 +28,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
 
 _STOPS_SERVER_PATTERN = re.compile(
-    r"rke2-killall|\bsystemctl\b(?=[^;&|]*\brke2-server\b)"
+    r"rke2-killall|\bservice\s+rke2-server\s+(?:stop|restart)\b"
+    r"|\bsystemctl\b(?=[^;&|]*\brke2-server\b)"
     r"(?:[^;&|]*\b(?:stop|restart|kill)\b|(?=[^;&|]*--now\b)[^;&|]*\b(?:disable|mask)\b)"
 )
 # The word must be a command, or the verb of `systemctl`, and not a part of some other name.
 _REBOOTS_PATTERN = re.compile(
-    r"(?:^|[;&|]|\s-c\s+['\"]?)\s*(?:/[\w/]*/)?(?:systemctl\s+(?:-\S+\s+)*)?"
-    r"(?:reboot|poweroff|halt|shutdown)(?![\w.-])"
+    r"(?:^|[;&|(\n]|\s-[a-z]*c\s+['\"]?)\s*(?:(?:sudo|exec|nohup|then|do)\s+(?:-\S+\s+)*)*"
+    r"(?:/[\w/]*/)?(?:systemctl\s+(?:(?:-\S+|start|isolate)\s+)*)?"
+    r"(?:reboot|soft-reboot|kexec|poweroff|halt|shutdown)(?:\.target)?(?![\w.-])"
 )
 
 

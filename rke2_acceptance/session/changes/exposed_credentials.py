@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from rke2_acceptance.applylog.record import LineKind, LogLine
 from rke2_acceptance.components.secrets.cleanup_stop import CLEANUP_STOP_STEP, CleanupStopEvent
 from rke2_acceptance.components.secrets.credential import CredentialCleanup
-from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 
@@ -83,17 +82,17 @@ def open_authorized_context(run: Run, gate: Gate) -> Iterator[DrillContext | Non
     Signals are deferred inside the block.
 
     Raises:
-        InconclusiveError: A latch or a STOP file is set, the countdown was cancelled, or the
-            authorization is for another cluster.
+        InconclusiveError: A latch or a STOP file is set, a roll is open, the countdown was
+            cancelled, or the authorization is for another cluster.
     """
     drills = run.drills
     if not drills.is_in_scope(gate):
         yield None
         return
     try:
-        drills.locks.require_no_latch_or_stop()
+        drills.require_no_latch()
         drills.require_authorized(gate)
-    except (RunInterruptedError, NotRunError, DrillRefusedError) as reason:
+    except (RunInterruptedError, NotRunError) as reason:
         raise InconclusiveError(str(reason)) from None
     with drills.signal_handler.defer_signals(drills.format_signal_response):
         yield drills.create_context(gate.id)

@@ -78,6 +78,18 @@ def build_hosts_with_roll(cluster, reply):
     return hosts
 
 
+@pytest.mark.parametrize("cluster", [runbook_cluster(), WITHOUT_BASTION])
+def test_no_exposed_credential_is_deleted_while_a_roll_is_open(cluster):
+    hosts = build_hosts_with_roll(cluster, list_events(build_opening(cluster)))
+    run = SimpleNamespace(drills=build_manager(hosts))
+    with (
+        pytest.raises(InconclusiveError, match="no drill may run while the upgrade roll"),
+        open_authorized_context(run, GATE),
+    ):
+        pytest.fail("the deletion was admitted")
+    assert hosts.changes == []
+
+
 def test_the_authorization_is_logged_and_anchored_once(hosts):
     manager = build_manager(hosts)
     admit(manager)

@@ -38,6 +38,13 @@ REBOOTS = [
     ("systemctl --force poweroff", StepMode.BACKGROUND),
     ("/sbin/reboot", StepMode.BLOCKING),
     ("halt", StepMode.BLOCKING),
+    ("sudo -n reboot", StepMode.BLOCKING),
+    ("systemctl kexec", StepMode.BLOCKING),
+    ("systemctl soft-reboot", StepMode.BLOCKING),
+    ("systemctl start reboot.target", StepMode.BLOCKING),
+    ("sh -ec 'reboot'", StepMode.BLOCKING),
+    ("sh -c 'sync\nreboot'", StepMode.BLOCKING),
+    ("sh -c 'if sync; then reboot; fi'", StepMode.BLOCKING),
     ("sh -c 'reboot'", StepMode.BLOCKING),
     ("sh -c 'sync && reboot'", StepMode.BLOCKING),
     ("sh -c 'sync || reboot'", StepMode.BLOCKING),
@@ -46,6 +53,7 @@ REBOOTS = [
 SERVER_STOPS = [
     "systemctl stop rke2-server.service",
     "systemctl restart rke2-server",
+    "service rke2-server stop",
     "systemctl kill --signal=KILL rke2-server",
     "systemctl disable --now rke2-server",
     "systemctl --now mask rke2-server",
@@ -71,7 +79,7 @@ def test_a_server_is_taken_down_only_if_etcd_can_spare_it(argv, mode):
     assert hosts.changes == []
     hosts = Hosts()
     run(build_drill(hosts, TARGET, argv, mode))
-    assert argv in hosts.changes
+    assert argv.splitlines()[0] in hosts.changes
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.host.units import Unit
 from rke2_acceptance.queries.metrics import Metrics
 from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.queries.requests import HttpResponse
+from rke2_acceptance.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.rolls.checks import etcd, next_node, outage, skips, waiting
 from rke2_acceptance.rolls.checks.context import RollContext
@@ -526,6 +526,34 @@ def test_lost_quorum_is_reported_only_on_etcd_s_own_evidence(status, leaders, st
     metrics = [*(MagicMock(spec=Metrics, series=values) for values in series), NO_ANSWER]
     answer = HttpResponse(None, status, b"", NOW, 0), metrics, [None] * stopped
     assert_refusal(decide(etcd.check_quorum_not_lost(build_context()), answer), expected)
+
+
+@pytest.mark.parametrize(
+    ("servers", "stopped", "expected"), [([S1, S2], 1, "has lost quorum"), ([], 0, "")]
+)
+def test_etcd_has_lost_quorum_once_half_of_its_members_are_stopped(servers, stopped, expected):
+    context = build_context(A1, cluster=build_cluster(*servers, A1))
+    answer = NO_ANSWER, [], [None] * stopped
+    assert_refusal(decide(etcd.check_quorum_not_lost(context), answer), expected)
+
+
+@pytest.mark.parametrize(("version", "expected"), [(OLD, ""), ("v1.35.0+rke2r1", "throughout")])
+def test_a_node_that_joined_during_the_roll_needs_a_version_of_the_cluster(version, expected):
+    nodes = {S1: {"versions": [next_node.normalize_version(OLD)]}}
+    context = replace(build_context(), baseline={"nodes": nodes})
+    heartbeat = SimpleNamespace(name=A1, node=None)
+    findings = next_node._check_state(context, heartbeat, [next_node.normalize_version(version)])
+    assert_refusal("".join(findings), expected)
+
+
+def test_only_a_404_means_that_the_cluster_has_no_longhorn():
+    def check(status):
+        response = HttpResponse(KubeGet("/volumes", 1), status, b"", NOW, 0)
+        return decide(next_node.check_longhorn_volumes(build_context()), response)
+
+    assert check(404) == ""
+    with pytest.raises(InconclusiveError):
+        check(403)
 
 
 def test_a_skipped_server_that_only_the_api_or_only_the_inventory_knows_still_counts():

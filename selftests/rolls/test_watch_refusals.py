@@ -21,8 +21,19 @@ from rke2_acceptance.transport.errors import (
     ResponseTimeoutError,
     TransportError,
 )
-from selftests.rolls.test_gate_refusals import build_context, run_check
-from selftests.rolls.test_rule_refusals import A1, S1, S2, S3, build_roll, failed, passed, reserved
+from selftests.rolls.test_gate_refusals import PROBLEM, answer_with, build_context, run_check
+from selftests.rolls.test_rule_refusals import (
+    A1,
+    OLD,
+    S1,
+    S2,
+    S3,
+    TARGET,
+    build_roll,
+    failed,
+    passed,
+    reserved,
+)
 from selftests.rolls.test_skips import AGENTS, CLUSTER, SERVERS, skip
 from selftests.rolls.test_store import NOW, build_event
 
@@ -177,6 +188,47 @@ def test_an_agent_that_goes_before_a_server_is_reported_once_two_polls_show_it(
         monkeypatch.setattr(watch, "run_query", lambda *_, unchanged=unchanged: unchanged)
         tracker.observe(build_context(None, events))
     assert tracker.early_agents == expected
+
+
+def test_only_a_violation_counts_as_a_report_and_the_first_finding_is_kept(monkeypatch):
+    context = build_context(None, [build_event(EventType.BEFORE_PASSED, agents=[A1])])
+    tracker = watch.ProgressTracker({A1})
+    for unchanged in ({S2, S3}, {S2, S3}, {S3}):
+        monkeypatch.setattr(watch, "run_query", lambda *_, unchanged=unchanged: unchanged)
+        tracker.observe(context)
+    assert tracker.early_agents == [A1]
+    assert tracker.late_servers == [S2, S3]
+
+
+def test_an_upgrade_has_changed_the_nodes_whose_kubelet_has_another_version(monkeypatch):
+    before = {S1: OLD, S2: TARGET, S3: OLD, A1: OLD}
+    now = {S1: TARGET, S2: TARGET, S3: OLD, A1: "v1.37.0+rke2r1", "unknown": TARGET}
+    nodes = [SimpleNamespace(name=name, kubelet=version) for name, version in now.items()]
+    listing = SimpleNamespace(subquery=lambda: answer_with(SimpleNamespace(nodes=nodes)))
+    monkeypatch.setattr(watch.Nodes, "via_api", listing)
+    context = replace(build_context(None, facts={"versions": before}), client=MagicMock())
+    tracker = watch.ProgressTracker()
+    tracker.observe(context)
+    tracker.observe(context)
+    assert tracker.changed == {S1, A1}
+    assert tracker.at_target == {S1, S2}
+    assert tracker.late_servers == [S3]
+
+
+def test_a_node_that_does_not_answer_during_maintenance_is_neither_changed_nor_late(monkeypatch):
+    def check_node_changed(context):
+        yield None
+        if context.node.name == S2:
+            raise InconclusiveError("no answer")
+        return () if context.node.name in {S1, A1} else PROBLEM
+
+    monkeypatch.setattr(watch, "check_node_changed", check_node_changed)
+    context = replace(build_context(None, kind="restart", target=None), client=MagicMock())
+    tracker = watch.ProgressTracker()
+    tracker.observe(context)
+    tracker.observe(context)
+    assert tracker.changed == {S1, A1}
+    assert tracker.late_servers == [S3]
 
 
 def test_assuming_that_a_node_has_passed_does_not_change_the_roll():

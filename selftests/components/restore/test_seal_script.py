@@ -49,6 +49,7 @@ sync() { ! fails sync "$@"; }
 mv() { ! fails mv "$@" && command mv "$@"; }
 rm() { ! fails rm "$@" && command rm "$@"; }
 mkdir() { command mkdir "$@" && ! fails mkdir; }
+cat() { command cat "$@" && ! fails cat; }
 chmod() { ! fails chmod && command chmod "$@"; }
 touch() { ! fails touch && command touch "$@"; }
 """
@@ -303,6 +304,8 @@ def test_the_timer_tries_again_if_the_server_did_not_start(server, state):
         ("lift", {RESET, DB}, "mv *", {RESET, DB}, []),
         ("lift", {SEALED, ASIDE}, "sync */data", {SEALED, BEFORE}, []),
         ("lift", {SEALED, ASIDE}, "mv */spare-R", {SEALED, BEFORE}, []),
+        ("late first", SEALED_PEER, "cat", SEALED_PEER, []),
+        ("late first", OPENED, "start", FREED, ["start"]),
         ("end", {SPARE, ASIDE, GUARD}, "mv *", {SPARE, ASIDE, GUARD}, ["stop-timer"]),
         ("end", {GUARD}, "rm *.conf", {GUARD}, ["stop-timer"]),
         ("end", {RESTORED, GUARD}, "rm */restored-R", {RESTORED, GUARD}, ["stop-timer"]),

@@ -79,6 +79,21 @@ def test_a_flag_blocks_drills_as_soon_as_it_is_set(host, locks, flag, reason):
         locks.require_no_latch_or_stop()
 
 
+@pytest.mark.parametrize(
+    "use_lock",
+    [DrillLocks.lock, DrillLocks.unlock, lambda locks: locks.take_over("dead")],
+    ids=["lock", "unlock", "take over"],
+)
+def test_the_lock_belongs_to_one_run_and_not_to_its_operator_or_workstation(host, use_lock):
+    owner = {"name": "Bea", "operator": "bea", "host": "laptop", "gates": ["X.1"]}
+    DrillLocks(host.cluster, host, owner | {"run": "first"}).lock()
+    second = DrillLocks(host.cluster, host, owner | {"run": "second"})
+    with pytest.raises(DrillRefusedError):
+        use_lock(second)
+    assert host.owner == "first"
+    assert not second.locked
+
+
 def test_the_latch_blocks_drills_until_it_is_cleared(host, locks):
     locks.set_latch("the undo failed")
     assert stat.S_IMODE(host.directory.stat().st_mode) == 0o700

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.components.etcd.etcd import NodeEtcdView
+from rke2_acceptance.components.restore import preflight, restore
 from rke2_acceptance.components.restore.preflight import require_restore_preconditions
 from rke2_acceptance.components.restore.restore import RestoreDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
@@ -183,6 +184,46 @@ def test_no_server_is_changed_unless_the_old_names_of_the_members_are_known(serv
     with pytest.raises(InconclusiveError, match="no server listed etcd's members"):
         run_drill(servers)
     assert servers.changes == [LOCK]
+
+
+@pytest.mark.parametrize("host", CPS)
+def test_one_server_that_lists_the_members_is_enough_to_know_their_old_names(servers, host):
+    old = build_members(*CPS, suffix="0" * 8)
+    silent = Unknown("no answer")
+    views = tuple(
+        replace(old.views[0], node=name) if name == host else NodeEtcdView(name, silent, silent)
+        for name in CPS
+    )
+    servers.override("members", replace(old, views=views), times=1)
+    servers.override("members", build_members(CP01, suffix="0" * 8), after=f"lift {CP01}")
+    assert_frozen(
+        servers, CheckFailedError, "still has its old name", list_changes_up_to(f"lift {CP01}")
+    )
+
+
+def test_the_encryption_is_compared_with_that_of_the_snapshot(servers, monkeypatch):
+    def check_unchanged(before, current, _cluster):
+        return () if before == current else (f"it was {before}, and it is {current}",)
+
+    monkeypatch.setattr(preflight, "check_encryption_enabled", lambda *_: ())
+    monkeypatch.setattr(preflight, "check_encryption_unchanged", check_unchanged)
+    servers.snapshot.encryption = "the old key"
+    servers.override("encryption", "a new key")
+    with pytest.raises(CheckFailedError, match="it was the old key, and it is a new key"):
+        run_drill(servers)
+    assert servers.changes == [LOCK]
+
+
+def test_each_server_s_runtime_is_compared_with_its_own_pods_in_the_api(servers, monkeypatch):
+    compared = []
+    monkeypatch.setattr(
+        restore, "check_runtime_matches_api", lambda *arguments: compared.append(arguments) or ()
+    )
+    servers.override("all pods", "the pods in the API")
+    for host in CPS:
+        servers.override("pods", f"the pods on {host}", on=host)
+    run_drill(servers)
+    assert compared == [(host, f"the pods on {host}", "the pods in the API") for host in CPS]
 
 
 @pytest.mark.parametrize("path", ["", "/tmp/snapshot", f"{PATH} 2", f"{PATH};id", f"{PATH}$HOME"])

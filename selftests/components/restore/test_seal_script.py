@@ -43,7 +43,7 @@ ss() {
     case "$*" in *":$PORT"*) echo "LISTEN 0 4096 *:$PORT *:*";; esac
     ! fails ss
 }
-curl() { echo "$MEMBERS"; ! fails curl; }
+curl() { echo "$*" >"$ROOT/request"; echo "$MEMBERS"; ! fails curl; }
 sleep() { :; }
 sync() { ! fails sync "$@"; }
 mv() { ! fails mv "$@" && command mv "$@"; }
@@ -259,6 +259,36 @@ def test_the_timer_leaves_a_peer_sealed_whose_name_is_unknown(server, has_file):
         (server.root / ASIDE).write_text("")
     files = {SEALED, ASIDE} if has_file else {SEALED}
     assert server.run("late first", {SEALED}, MEMBERS='[{"name":""}]') == (1, files, [])
+
+
+def test_the_timer_asks_the_first_server_directly_over_verified_tls_with_a_time_limit(server):
+    server.run("late first", SEALED_PEER)
+    request = f" {(server.root / 'request').read_text().strip()} "
+    tls = server.root / "data/tls/etcd"
+    for words in (
+        "-sSf",
+        "--noproxy first",
+        "-m 9",
+        f"--cacert {tls}/peer-ca.crt",
+        f"--cert {tls}/peer-server-client.crt",
+        f"--key {tls}/peer-server-client.key",
+        "https://first:2380/members",
+    ):
+        assert f" {words} " in request
+    assert not {"-k", "--insecure"} & {*request.split()}
+
+
+@pytest.mark.parametrize(
+    ("command", "before", "after", "calls"),
+    [
+        ("seal", {*OPENED, ASIDE}, {*SEALED_PEER, DB}, []),
+        ("free", {SEALED, ASIDE, DB, STRAY}, {SEALED, ASIDE, DB, STRAY}, ["stop"]),
+        ("lift", {SEALED, ASIDE, BEFORE}, {SEALED, ASIDE, BEFORE}, []),
+        ("end", {SPARE, ASIDE, BEFORE}, {SPARE, ASIDE, BEFORE}, ["stop-timer"]),
+    ],
+)
+def test_no_database_is_moved_into_another_one(server, command, before, after, calls):
+    assert server.run(command, before) == (1, after, calls)
 
 
 def test_the_timer_starts_a_server_that_is_not_sealed_without_asking_the_first_one(server):

@@ -212,6 +212,12 @@ def test_a_pod_that_was_evicted_from_the_reserved_agent_still_counts(before, aft
     assert expected in explain_misfit(place(after), reserve(place(before)))
 
 
+def test_a_budget_that_covers_only_some_of_the_lost_members_allows_nothing():
+    uncovered, *covered = build_members(A2, A3, A1, A4)
+    uncovered.metadata.labels.clear()
+    assert TWO_PODS in explain_misfit(place([uncovered, *covered], budget=build_budget(3, 1)))
+
+
 def test_an_unscheduled_pod_counts_if_the_reservation_does_not_list_the_agent_s_pods():
     placement = place(build_members(UNSCHEDULED, A3, A4))
     assert explain_misfit(placement) == ""

@@ -7,6 +7,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from rke2_acceptance.queries.query import run_query
+from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks import etcd, next_node, recovery, skips, versions
 from selftests.rolls.test_gate_refusals import (
     answer_with,
@@ -15,8 +16,20 @@ from selftests.rolls.test_gate_refusals import (
     build_registered,
     decide,
 )
-from selftests.rolls.test_rule_refusals import A1, S1, S2, S3, passed
+from selftests.rolls.test_rule_refusals import (
+    A1,
+    A2,
+    S1,
+    S2,
+    S3,
+    allow_batches,
+    build_roll,
+    failed,
+    passed,
+    reserved,
+)
 from selftests.rolls.test_skips import CLUSTER, SERVERS, skip
+from selftests.rolls.test_store import NOW
 
 
 def test_no_agent_goes_until_every_layer_of_every_server_runs_the_target(monkeypatch):
@@ -76,3 +89,46 @@ def test_a_voter_that_is_not_in_the_inventory_raises_the_quorum_of_a_skip(change
     members.append(replace(members[-1], node="stranger", **changes))
     check = skips.check_servers_spared(context, [S3], lambda words, *_: words)
     assert ("would lose quorum" in decide(check, build_registered(), members)) is is_refused
+
+
+def change_server(name, **roles):
+    """Return the cluster in which one server lacks etcd or the API server."""
+    nodes = (replace(node, **roles) if node.name == name else node for node in CLUSTER.nodes)
+    return replace(CLUSTER, nodes=tuple(nodes))
+
+
+@pytest.mark.parametrize("role", ["has_etcd", "has_api_server"])
+def test_a_server_with_only_one_role_goes_alone_and_before_the_agents(role):
+    cluster = change_server(S3, **{role: False})
+    events = [allow_batches(2), *passed(S1, S2, A1)]
+    roll = build_roll(events)
+    assert "all servers go first" in rules.explain_next_refusal(roll, A2, cluster, NOW, str)
+    assert rules.get_batch_size(roll, cluster) == 1
+    assert rules.list_blocking_nodes(build_roll([*events, *reserved(S3, A2)]), A2, cluster) == [S3]
+    assert S3 in next_node.list_hosts_to_check(build_context(A1, cluster=cluster))
+
+
+@pytest.mark.parametrize(
+    "check", [next_node.check_other_api_server, next_node.check_other_vip_holder]
+)
+@pytest.mark.parametrize(
+    ("name", "cluster", "expected"),
+    [
+        (S1, CLUSTER, [S2, S3]),
+        (S2, CLUSTER, [S1, S3]),
+        (S1, change_server(S2, has_api_server=False), [S3]),
+        (S1, change_server(S2, has_etcd=False), [S2, S3]),
+    ],
+)
+def test_only_another_api_server_can_take_over(monkeypatch, check, name, cluster, expected):
+    monkeypatch.setattr(next_node, "or_unknown", lambda query: query)
+    monkeypatch.setattr(recovery, "check_api_ready", lambda context: context.node.name)
+    keepalived = SimpleNamespace(subquery=lambda node: node.name)
+    monkeypatch.setattr(next_node.Units, "keepalived", keepalived)
+    assert next(check(build_context(name, cluster=cluster))) == expected
+
+
+def test_a_failed_node_that_is_reserved_again_still_needs_an_acceptance_to_be_skipped():
+    roll = build_roll([*failed(A1), *reserved(A1, A2)])
+    findings = skips.check_failures_accepted(roll, [A1, A2], {})
+    assert [finding.where for finding in findings] == [A1]

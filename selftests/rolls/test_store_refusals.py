@@ -393,6 +393,14 @@ def test_a_roll_stays_open_if_the_previous_one_cannot_be_removed():
     assert failures == [S1]
 
 
+def test_the_removal_of_the_previous_roll_leaves_the_new_one_readable(tmp_path):
+    store = open_roll(CLUSTER, LocalHosts(tmp_path))
+    store.append(CLOSED)
+    store.read()
+    store.open_roll(build_later_opening(), {})
+    assert RollStore(CLUSTER, LocalHosts(tmp_path)).read().id == "second"
+
+
 def test_a_roll_that_is_set_aside_keeps_its_files(tmp_path):
     store = open_roll(CLUSTER, LocalHosts(tmp_path))
     store.set_aside(S1)

@@ -123,7 +123,9 @@ def list_unmet_preconditions():
     yield "marker", None, 1, "marker 1 is gone"
     yield "marker", None, 2, "marker 2 is gone"
     yield "configuration", build_configuration(server=("https://x",)), None, "sets `server`"
-    yield "setup", build_setup("0" * 64), None, "its token differs"
+    yield "configuration", build_configuration(**{"etcd-s3": ("false", "true")}), None, "`etcd-s3`"
+    yield "setup", build_setup("0" * 64), CP01, "its token differs"
+    yield "setup", replace(build_setup(), variables=frozenset({"RKE2_URL"})), CP01, "RKE2_URL"
     for query in ("encryption", "new key", "vm snapshots"):
         yield query, PROBLEM, None, "something is wrong"
     for host in (CP01, BASTION):

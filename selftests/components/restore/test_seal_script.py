@@ -44,6 +44,7 @@ ss() {
     ! fails ss
 }
 curl() { echo "$*" >"$ROOT/request"; echo "$MEMBERS"; ! fails curl; }
+timeout() { echo "$*" >"$ROOT/request"; command timeout "$@"; }
 sleep() { :; }
 sync() { ! fails sync "$@"; }
 mv() { ! fails mv "$@" && command mv "$@"; }
@@ -217,6 +218,11 @@ def test_a_fenced_command_does_not_inherit_the_lock(server):
     (server.root / "list.sh").write_text("ls -l /proc/self/fd/ >descriptors")
     assert server.run("do 60 sh list.sh", OPENED)[0] == 0
     assert "seal/lock" not in (server.root / "descriptors").read_text()
+
+
+def test_a_fenced_command_that_ignores_its_time_limit_is_killed(server):
+    server.run("do 60 touch data/done", OPENED)
+    assert (server.root / "request").read_text() == "-k 5 60 touch data/done\n"
 
 
 def test_a_fenced_command_is_ended_at_its_time_limit(server):

@@ -35,6 +35,7 @@ from selftests.drills.refusals.harness import (
     raising,
     run,
     runbook_cluster,
+    with_limits,
 )
 from selftests.drills.refusals.test_context import OBSTACLES
 from selftests.drills.test_sampler import fake_probes, running
@@ -139,6 +140,38 @@ def test_a_machine_with_another_hostname_must_be_proved_to_be_the_node(
         with pytest.raises(CheckFailedError, match="the machine's hostname is `database`"):
             run(StopService(hosts.build_context()))
     assert hosts.changes == (WHOLE_DRILL if is_started else [])
+
+
+def test_a_hostname_that_only_starts_with_the_node_s_name_is_another_one(hosts, drill):
+    hosts.say(TARGET, "hostname", Reply(f"{TARGET}0\n"))
+    with pytest.raises(CheckFailedError, match="the machine's hostname is"):
+        run(drill)
+    assert hosts.changes == []
+
+
+def test_the_api_must_be_stable_for_as_long_as_the_inventory_says():
+    hosts = Hosts(with_limits(runbook_cluster(), sampler_baseline=17.0))
+    monitor = Monitor()
+    monitor.require_stable_baseline = Mock()
+    run(StopService(hosts.build_context()), monitor)
+    monitor.require_stable_baseline.assert_called_once_with(17.0)
+
+
+def test_every_step_of_the_fault_and_of_the_recovery_is_made_in_order(hosts, drill):
+    (stop,) = drill.fault_steps()
+    (start,) = drill.recovery_steps()
+    drill.steps = [stop, replace(stop, argv="touch marker")]
+    drill.recovery_steps = lambda: [replace(start, argv="rm marker"), start]
+    run(drill)
+    assert hosts.changes == ["arm", STOP, "touch marker", "rm marker", START, "disarm"]
+
+
+def test_a_failed_undo_sets_the_latch_even_if_that_cannot_be_logged(hosts, drill):
+    hosts.unlogged.add("latch")
+    drill.wait_for_recovery = raising(CheckFailedError("it is not back"))
+    with pytest.raises(UndoFailedError):
+        run(drill)
+    assert "latch" in hosts.flags
 
 
 def test_an_unstable_api_prevents_the_drill(hosts, drill):

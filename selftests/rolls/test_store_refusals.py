@@ -37,6 +37,7 @@ class StoredRolls:
     Attributes:
         files: The content of each host's files by their numbers.
         changes: The hosts that were told to write or to remove something.
+        requests: All requests, in order.
         baseline: The fields of the result of reading the baseline.
     """
 
@@ -45,6 +46,7 @@ class StoredRolls:
         self.markers = {}
         self.unreachable = set()
         self.changes = []
+        self.requests = []
         self.baseline = {}
         for host, events in dict(events_by_host).items():
             self.store(host, *events)
@@ -61,6 +63,7 @@ class StoredRolls:
     send = refresh
 
     def _run(self, request):
+        self.requests.append(request)
         if request.host in self.unreachable:
             return NoResponse(request, f"{request.host} is unreachable", NOW, 0)
         script = shlex.split(request.command)[-1]

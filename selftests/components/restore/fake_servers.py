@@ -6,6 +6,7 @@ a test overrides it. A query that another component judges is answered with that
 """
 
 import re
+from collections import defaultdict
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import count
@@ -132,6 +133,8 @@ class _FakeQuery:
 
     def __call__(self, *arguments):
         key = (self._name, *(getattr(argument, "name", argument) for argument in arguments))
+        last_change = self._servers.changes[-1] if self._servers.changes else None
+        self._servers.queries[last_change].add(key)
         if key not in self._servers.cache:
             self._servers.cache[key] = self._servers.answer(*key, default=self._default)
         return self._servers.cache[key]
@@ -148,6 +151,7 @@ class FakeServers:
     Attributes:
         changes: The changes that were sent, such as `stop rke-cp01`, whether or not they worked.
         commands: The latest request of each change, and of each command that only reads.
+        queries: The name and arguments of each query, by the last change that preceded it.
         log: The title, state and host of each step in the apply log.
         unwritable_steps: The titles of the steps that cannot be logged.
     """
@@ -155,6 +159,7 @@ class FakeServers:
     def __init__(self, monkeypatch, token_file):
         self.changes = []
         self.commands = {}
+        self.queries = defaultdict(set)
         self.log = []
         self.unwritable_steps = set()
         self.cache = {}

@@ -29,24 +29,26 @@ STAND_INS = r"""
 fails() { [ "$FAIL" ] && case "$*" in $FAIL) return 0;; esac; return 1; }
 record() { echo "$*" >>"$ROOT/calls"; ! fails "$@"; }
 systemctl() {
+    echo "$*" >>"$ROOT/systemctl"
     case "$*" in
     "show -p ActiveState "*) echo "ActiveState=$STATE";;
     "show -p Job "*) echo "Job=$JOB";;
     "show -p DropInPaths "*) echo "DropInPaths=${DROP_INS-$GUARD}";;
     "--no-block start "*) STATE=$STARTED_STATE; record start;;
     "stop rke2-undo-"*) record stop-timer;;
-    "reset-failed "*) echo "$*" >>"$ROOT/resets";;
+    "reset-failed "*) ;;
     *) record "$1";;
     esac
 }
 ss() {
+    echo "$*" >"$ROOT/request"
     case "$*" in *":$PORT"*) echo "LISTEN 0 4096 *:$PORT *:*";; esac
     ! fails ss
 }
 curl() { echo "$*" >"$ROOT/request"; echo "$MEMBERS"; ! fails curl; }
 timeout() { echo "$*" >"$ROOT/request"; command timeout "$@"; }
 sleep() { :; }
-sync() { ! fails sync "$@"; }
+sync() { echo "$*" >>"$ROOT/synced"; ! fails sync "$@"; }
 mv() { ! fails mv "$@" && command mv "$@"; }
 rm() { ! fails rm "$@" && command rm "$@"; }
 mkdir() { command mkdir "$@" && ! fails mkdir; }
@@ -67,6 +69,9 @@ STRAY = "data/db.stray-R/etcd/name"
 OPENED = {OPEN, SPARE, DB}
 SEALED_PEER = {OPEN, SEALED, ASIDE}
 FREED = {SPARE, DB}
+UNIT = "rke2-server.service"
+TIMER = "rke2-undo-R-F6-3.*"
+START = [f"reset-failed {UNIT}", f"--no-block start {UNIT}"]
 OLD_MEMBERS = '[{"name":"first-1"},{"name":"peer-1"}]'
 NOT_DOWN = [
     {"STATE": "active"},
@@ -174,11 +179,30 @@ def test_a_failed_unit_is_down(server):
 
 
 @pytest.mark.parametrize(
-    ("command", "unit"), [("free", "rke2-server.service"), ("end", "rke2-undo-R-F6-3.*")]
+    ("command", "files", "expected"),
+    [
+        ("open", {DB}, ["daemon-reload", f"show -p DropInPaths {UNIT}"]),
+        ("seal", OPENED, [f"show -p ActiveState {UNIT}", f"show -p Job {UNIT}"]),
+        ("free", SEALED_PEER, [f"stop {UNIT}", *START]),
+        ("late first", OPENED, [*START, f"show -p ActiveState {UNIT}"]),
+        ("end", OPENED, [f"stop {TIMER}", f"reset-failed {TIMER}", "daemon-reload"]),
+    ],
 )
-def test_systemd_forgets_the_failures_that_would_block_a_start_or_a_drill(server, command, unit):
-    server.run(command, OPENED)
-    assert (server.root / "resets").read_text() == f"reset-failed {unit}\n"
+def test_systemd_gets_the_right_units_and_options(server, command, files, expected):
+    """`reset-failed` clears the failures that would block a start or the next drill."""
+    server.run(command, files)
+    assert (server.root / "systemctl").read_text().splitlines() == expected
+
+
+def test_a_server_is_down_only_if_nothing_listens_on_the_tcp_ports_of_etcd(server):
+    server.run("seal", OPENED)
+    assert (server.root / "request").read_text() == "-Hltn sport = :2379 or sport = :2380\n"
+
+
+def test_the_guard_and_the_script_are_on_disk_before_a_server_is_stopped(server):
+    server.run("open", {DB})
+    synced = (server.root / "synced").read_text().replace(f"{server.root}/", "").split()
+    assert synced == [f"{GUARD}.new", str(Path(GUARD).parent), "systemd", "seal", "seal.sh"]
 
 
 @pytest.mark.parametrize(

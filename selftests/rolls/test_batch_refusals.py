@@ -237,13 +237,29 @@ def test_an_agent_through_which_the_cluster_is_reached_goes_alone(monkeypatch, n
     [
         ([A3], {}, BUDGET),
         ([A3], {"before.budgets=shop/other": "by design"}, BUDGET),
+        ([A3], {"before.room": "by design"}, BUDGET),
         ([A3], {"before.budgets=shop/web": "by design"}, ""),
+        ([A3], {"next.budgets=shop/web": "by design"}, ""),
         ([A3, A4], {"before.budgets=shop/web": "by design"}, BUDGET),
     ],
 )
 def test_an_accepted_budget_allows_a_batch_only_if_it_covers_one_node(nodes, accepted, expected):
     placement = place(build_pods(*nodes), budget=build_budget(len(nodes), len(nodes)))
     assert_refusal(explain_misfit(placement, accepted=accepted), expected)
+
+
+@pytest.mark.parametrize(
+    ("entry", "expected"),
+    [
+        ("before.room", ""),
+        (f"next.room={A3}", ""),
+        (f"next.room={A4}", NO_ROOM),
+        ("before.budgets", NO_ROOM),
+    ],
+)
+def test_a_lack_of_room_is_excused_only_by_its_own_acceptance(entry, expected):
+    placement = place(build_pods(A2, A3, A4, memory="6Gi"))
+    assert_refusal(explain_misfit(placement, accepted={entry: "it is known"}), expected)
 
 
 def test_the_gate_refuses_a_misfit_and_saves_the_agent_s_ready_pods(monkeypatch):

@@ -6,9 +6,11 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.checks import etcd, next_node, recovery, skips, versions
+from rke2_acceptance.rolls.checks import etcd, next_node, recovery, skips, versions, waiting
+from rke2_acceptance.rolls.checks.context import RollContext
 from selftests.rolls.test_gate_refusals import (
     answer_with,
     build_context,
@@ -132,3 +134,25 @@ def test_a_failed_node_that_is_reserved_again_still_needs_an_acceptance_to_be_sk
     roll = build_roll([*failed(A1), *reserved(A1, A2)])
     findings = skips.check_failures_accepted(roll, [A1, A2], {})
     assert [finding.where for finding in findings] == [A1]
+
+
+@pytest.mark.parametrize(("gate", "limit"), [("node.test", 11.0), ("after.test", 22.0)])
+def test_a_wait_has_its_step_s_limit_and_ends_with_a_fresh_look_at_the_quorum(
+    monkeypatch, gate, limit
+):
+    wait = MagicMock(side_effect=CheckFailedError("not back"))
+    evaluations = []
+
+    def evaluate(context, check, *, refresh=False):
+        evaluations.append((check, refresh, context.acceptable))
+        return ()
+
+    monkeypatch.setattr(RollContext, "require_eventually", wait)
+    monkeypatch.setattr(RollContext, "evaluate", evaluate)
+    cluster = replace(CLUSTER, limits=replace(CLUSTER.limits, roll_node=11.0, roll_recovery=22.0))
+    context = replace(build_context(cluster=cluster), check=gate, acceptable=True)
+    checks = (recovery.check_service, etcd.check_voter)
+    with pytest.raises(CheckFailedError, match="not back"):
+        waiting.wait_until(context, "it is back", *checks)
+    wait.assert_called_once_with(*checks, description="it is back", within=limit)
+    assert evaluations == [(etcd.check_quorum_not_lost, True, False)]

@@ -334,3 +334,8 @@ def test_the_age_of_before_is_measured_by_the_clock_of_the_host():
 def test_a_stopped_roll_names_the_command_that_resumes_it(opening, arguments):
     refusal = rules.explain_next_refusal(build_roll([VIOLATION], **opening), S1, CLUSTER, NOW, str)
     assert refusal.hint.endswith(f"run: {arguments}")
+
+
+def test_whole_days_count_towards_the_age_of_before():
+    refusal = rules.explain_next_refusal(build_roll([]), S1, CLUSTER, NOW + timedelta(days=1), str)
+    assert "passed 1440 minutes ago" in refusal

@@ -179,3 +179,10 @@ def test_an_event_is_complete_and_on_disk_before_and_after_it_is_published():
         f'rm -f "$new" && touch {directory}/00000002.stored && '
         f"rm -f {directory}/00000001.stored && sync {directory} && {format_read_script(directory)}"
     )
+
+
+@pytest.mark.parametrize("name", [S2, S3, A1])
+def test_the_step_s_own_node_is_asked_for_to_see_whether_it_is_down(monkeypatch, name):
+    nodes = record_query(monkeypatch, next_node.Nodes, "node_object", None)
+    assert run_query(MagicMock(), next_node._is_down(build_context(name, cluster=SPLIT)))
+    assert nodes == [(name,)]

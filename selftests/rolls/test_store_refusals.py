@@ -1,7 +1,9 @@
 """The store refuses to read or change a roll whose state it cannot be sure of."""
 
 import json
+import os
 import shlex
+import subprocess
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -9,7 +11,12 @@ import pytest
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult, NoResponse
-from rke2_acceptance.rolls.event_files import HostClock, format_file_name, format_marker_name
+from rke2_acceptance.rolls.event_files import (
+    HostClock,
+    format_file_name,
+    format_marker_name,
+    format_read_script,
+)
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.store import DamagedRollError, RollConflictError, RollStore
 from selftests.rolls.test_skips import CLUSTER, SERVERS
@@ -420,3 +427,13 @@ def test_a_server_that_the_last_roll_skipped_may_stay_unreachable():
     hosts = StoredRolls({S1: [build_opening(CLUSTER, settings={"skipped": {S3: "dead"}}), CLOSED]})
     hosts.unreachable = {S3}
     assert not RollStore(CLUSTER, hosts).read().is_open
+
+
+@pytest.mark.parametrize("garbage", [b"\xff\n", b"\0\n"])
+def test_binary_data_in_an_event_s_file_is_not_hidden_from_the_reader(tmp_path, garbage):
+    (tmp_path / "00000001.json").write_bytes(b"{}\n" + garbage)
+    output = subprocess.check_output(
+        ["sh", "-c", format_read_script(shlex.quote(str(tmp_path)))],
+        env={"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"},
+    )
+    assert output.startswith(b"00000001.json:{}\n00000001.json:" + garbage)

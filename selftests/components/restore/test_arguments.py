@@ -9,10 +9,17 @@ from rke2_acceptance.components.etcd.snapshots import get_snapshot_base_name
 from rke2_acceptance.components.restore import snapshot
 from rke2_acceptance.components.restore.reset import clean_up_after_restore
 from rke2_acceptance.drills.locks import StopRequestedError
+from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.queries.commands import KUBECTL, RKE2
 from rke2_acceptance.queries.host.machine import SERVER_DB_DIR
 from selftests.components.restore.fake_servers import BASTION, CP01, CP02, CP03, PATH, RUN
-from selftests.components.restore.test_drill_refusals import LATCH, LOCK, SENT_RESET, run_drill
+from selftests.components.restore.test_drill_refusals import (
+    LATCH,
+    LOCK,
+    SENT_RESET,
+    WITHOUT_KEEPALIVED,
+    run_drill,
+)
 from selftests.components.restore.test_snapshot import NAME, file
 from selftests.components.restore.test_snapshot_refusals import (
     COPY,
@@ -170,3 +177,12 @@ def test_the_cleanup_looks_only_for_the_peers_old_databases_and_the_run_s_marker
         f"delete-marker-2 {CP01}": f"{delete}-2-{RUN.lower()} --ignore-not-found",
         f"discard-reset {CP01}": f"sudo -n systemctl stop rke2-reset-{RUN}.service",
     }
+
+
+@pytest.mark.parametrize("host", CPS)
+def test_each_server_s_units_are_compared_with_its_own_earlier_state(servers, host):
+    servers.override("services", WITHOUT_KEEPALIVED, on=host, times=2)
+    with pytest.raises(CheckFailedError, match=r"keepalived\.service is") as raised:
+        run_drill(servers)
+    assert str(raised.value).count("keepalived.service is") == 1
+    assert f"lift {CP03}" in servers.changes

@@ -20,6 +20,7 @@ from selftests.drills.refusals.harness import (
     BOOT_ID,
     NO_RESPONSE,
     TARGET,
+    WAITING,
     Hosts,
     StopService,
     run,
@@ -190,3 +191,27 @@ def test_a_vip_at_which_the_suite_logs_in_is_not_moved(cluster):
 def test_servers_that_are_tainted_still_count_as_workload_nodes_if_there_is_no_agent():
     cluster = replace(CLUSTER, nodes=CLUSTER.control_planes)
     assert list_workload_nodes(cluster) == CLUSTER.control_planes
+
+
+@pytest.mark.parametrize(
+    ("cluster", "role", "reason"),
+    [
+        (with_endpoint(TARGET), "has_etcd", "is the only API endpoint"),
+        (TWO_SERVERS, "has_api_server", "etcd would lose its quorum"),
+    ],
+    ids=["only the API server", "only etcd"],
+)
+def test_a_server_with_only_one_role_is_protected_too(cluster, role, reason):
+    hosts = Hosts(with_node(TARGET, cluster, **{role: False}))
+    with pytest.raises(DrillRefusedError, match=reason):
+        run(build_drill(hosts, TARGET, SERVER_STOPS[0]))
+    assert hosts.changes == []
+
+
+@pytest.mark.parametrize("role", ["has_etcd", "has_api_server"])
+def test_an_earlier_drill_s_timer_on_a_server_with_only_one_role_refuses_the_drill(role):
+    hosts = Hosts(with_node("rke-cp03", **{role: False}))
+    hosts.units["rke-cp03", "rke2-undo-earlier-X-1.timer"] = WAITING
+    with pytest.raises(DrillRefusedError, match="left over from an earlier drill"):
+        run(StopService(hosts.build_context()))
+    assert hosts.changes == []

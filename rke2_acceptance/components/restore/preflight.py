@@ -258,7 +258,7 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
     """Raise unless the cluster meets every precondition of a restore. Nothing is changed.
 
     This checks the snapshot's path, the markers, configuration, token, encryption, disk space, VM
-    snapshots, mounted volumes and leftovers of earlier drills.
+    snapshots, the servers' roles, mounted volumes and leftovers of earlier drills.
     """
     cluster, client = context.cluster, context.client
     first, nodes = cluster.first_control_plane, cluster.control_planes
@@ -293,11 +293,25 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
         lambda: check_vm_snapshots_predate_rke2(
             Proxmox(cluster, client).snapshots(), cluster.limits
         ),
+        *(partial(_check_runs_etcd, node) for node in nodes),
         *(partial(_check_node_can_be_sealed, context, node) for node in nodes),
         *(partial(check_leftovers, node) for node in nodes),
         *(partial(check_killall_is_safe, node, cluster, client) for node in nodes),
         failure_message="the restore was not started",
     )
+
+
+def _check_runs_etcd(node: Node) -> Findings:
+    """Return a finding for a server without etcd, whose vote the drill would wait for in vain."""
+    if node.runs_etcd:
+        return ()
+    finding = Finding(
+        "it does not run etcd",
+        where=node.name,
+        expected="expected etcd on every server, because each must rejoin as a voting member",
+        hint="do not run this drill on servers with split roles",
+    )
+    return (finding,)
 
 
 def _check_node_can_be_sealed(context: DrillContext, node: Node) -> Findings:

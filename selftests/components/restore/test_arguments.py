@@ -151,11 +151,22 @@ def test_each_server_is_searched_for_marks_and_for_sealed_databases(servers):
         assert f"clock {host}" in servers.commands
 
 
-def test_a_server_without_etcd_or_an_api_server_is_stopped_and_sealed_too(servers):
+def change_roles(servers, host, **roles):
     cluster = servers.context.cluster
-    roles = {CP02: {"has_etcd": False}, CP03: {"has_api_server": False}}
-    nodes = tuple(replace(node, **roles.get(node.name, {})) for node in cluster.nodes)
+    nodes = tuple(replace(node, **roles) if node.name == host else node for node in cluster.nodes)
     servers.context.cluster = replace(cluster, nodes=nodes)
+
+
+@pytest.mark.parametrize("host", CPS)
+def test_a_server_without_etcd_prevents_the_restore(servers, host):
+    change_roles(servers, host, has_etcd=False)
+    with pytest.raises(CheckFailedError, match=f"{host}: it does not run etcd"):
+        run_drill(servers)
+    assert servers.changes == [LOCK]
+
+
+def test_a_server_without_an_api_server_is_stopped_and_sealed_too(servers):
+    change_roles(servers, CP03, has_api_server=False)
     servers.override("signal", "SIGINT", after=LATCH)
     with pytest.raises(StopRequestedError):
         run_drill(servers)

@@ -113,7 +113,9 @@ class InProcessClient(RemoteClient):
 
 
 def _accepts_commands(host):
-    return host.link is LinkState.UP and host.ssh is SshdState.ACCEPTING and host.sudo
+    is_reachable = host.link is LinkState.UP and host.ssh is SshdState.ACCEPTING
+    has_known_key = host.key_generation == 0
+    return is_reachable and has_known_key and host.sudo
 
 
 def _has_ordinary_certificates(world, server):

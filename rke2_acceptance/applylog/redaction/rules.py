@@ -261,7 +261,7 @@ REDACTION_RULES = (
     *_PARSE_ERROR_RULES,
     # The password in a URL that is itself a percent-encoded parameter.
     _build_prefix_rule(
-        r"(?i)(%3A%2F%2F(?:[\w.-]|%40){0,256}+%3A)[\w.%+*~!'()-]{1,512}(?=%40)", "%3a%2f%2f"
+        r"(?i)(%3A%2F%2F(?>[\w.-]|%40){0,256}+%3A)[\w.%+*~!'()-]{1,512}(?=%40)", "%3a%2f%2f"
     ),
     # A token in place of a URL's user name.
     _build_prefix_rule(r"(://)[A-Za-z0-9_-]{20,256}+(?=(?::\[redacted\])?@)"),

@@ -15,7 +15,7 @@ _SCHEME: Final = r"[A-Za-z][A-Za-z0-9+.-]{0,31}+"
 _SLASHES: Final = r"(?:\\{0,7}/){2}"  # JSON may escape slashes.
 _USER: Final = r"(?:\[redacted\]|[^\s/:\"<>\[]{0,256}+)"
 _HOST_AND_PORT: Final = (
-    r"(?:localhost|[\w-]{1,63}+(?:\.[\w-]{1,63}+){2,16}+):\d{2,5}+(?=[/?\s\"'`\\,;:.)]|\Z)"
+    r"(?:localhost|[\w-]{1,63}+(?>\.[\w-]{1,63}+){2,16}+):\d{2,5}+(?=[/?\s\"'`\\,;:.)]|\Z)"
 )
 """Matches what is surely an address. In contrast, `first.last:1234` may be a login."""
 
@@ -33,7 +33,7 @@ _PLACEHOLDER: Final = re.compile(r"(?:PORT|port|<port>|\$?\{\w*\}|\$[A-Z_]+|%[sd
 _IP_ADDRESS: Final = re.compile(r"[\d.]{7,15}:|[0-9a-f]{0,4}(?::[0-9a-f]{0,4}){2,8}(?!\w)")
 _IMAGE_SCHEMES: Final = ("docker", "docker-pullable", "containerd", "oci")
 _HOST: Final = re.compile(
-    r"(?:[\w-]++(?:\.[\w-]++)++(?::\d++)?|[\w-]++:\d++|\[[0-9a-fA-F:.]++\](?::\d++)?)"
+    r"(?:[\w-]++(?>\.[\w-]++)++(?::\d++)?|[\w-]++:\d++|\[[0-9a-fA-F:.]++\](?::\d++)?)"
     r"(?:[/?,\\\"'`]|[:.;)]*+\Z)|(?:tcp[46]?|unix)\("
 )
 _CLOSING_CHARACTERS: Final = "\\\"'`:,;"
@@ -42,7 +42,7 @@ _MORE_PASSWORD_WORDS: Final = re.compile(
 )
 
 _PARSED_URL: Final = re.compile(
-    rf"(?P<start>parse (?P<q>{QUOTE_PATTERN}|`)(?:{_SCHEME}:{_SLASHES})?+"
+    rf"(?P<start>parse (?P<q>{QUOTE_PATTERN}|`)(?>{_SCHEME}:{_SLASHES})?+"
     rf"(?!{_HOST_AND_PORT}){_USER}:)(?P<rest>[^\n]{{1,512}}?)"
     r"(?=(?P=q): (?:invalid|first path|net/url|missing|failed to parse))"
 )
@@ -56,7 +56,7 @@ _DSN_HOST: Final = re.compile(
 _NOT_DSN_PASSWORD: Final = re.compile(r"\d{1,5},|//|.*://")
 """Matches the rest of a list of SSH hops, or of a URL."""
 _PATH_OR_TIME: Final = re.compile(r":?/[\w.-]*+/|\d\d:\d\d")
-_MAILBOX: Final = re.compile(r"(?:[A-Za-z][a-z]*+[._+:-]?)++")
+_MAILBOX: Final = re.compile(r"(?>[A-Za-z][a-z]*+[._+:-]?)++")
 """Matches the start of an e-mail address, as in Kubernetes' user name `oidc:ada@example.com`."""
 _EARLIER_PASSWORD_WORDS: Final = re.compile(
     r"(?<=\w:)(?!//)(?:[^\s:]{1,64}+ {1,4}){1,4}[^\s:]{0,64}(?=@(?:tcp[46]?|unix)\()"

@@ -44,8 +44,8 @@ external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible
 test-rest: .venv/.bench ## run the long and the external selftests in one session
 	@.ci/step 'long and external selftests' $(selftests) -m 'thorough or external'
 
-test-ci: .venv/.bench ## run test-rest without its heaviest cases, as CI does
-	@.ci/step 'long and external selftests, without the heaviest' $(selftests) -m '(thorough or external) and not extended'
+test-ci: .venv/.bench ## run test-rest without the cases marked extended, as CI does
+	@.ci/step 'long and external selftests, except the extended ones' $(selftests) -m '(thorough or external) and not extended'
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines

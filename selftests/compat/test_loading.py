@@ -90,7 +90,11 @@ def test_starting_loads_only_the_hook(arguments):
         pytest.param(["run 0 B --attest=0.3=reviewed --operator=Ana"], id="gates"),
         pytest.param(["health"], id="health"),
         pytest.param(["test_current.py"], id="custom check"),
-        pytest.param(["upgrade before --to=v1.36.4+rke2r1", "upgrade watch"], id="roll"),
+        pytest.param(
+            ["upgrade before --to=v1.36.4+rke2r1", "upgrade watch"],
+            id="roll",
+            marks=pytest.mark.extended,
+        ),
     ],
 )
 def test_a_run_loads_only_the_hook(commands, tmp_path):

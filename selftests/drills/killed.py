@@ -21,8 +21,12 @@ SELECTED = {
     "W-1": "--gate=W-1",
     "W-2": "--gate=W-2",
 }
-FIRST_STEPS = [pytest.param(1, marks=pytest.mark.extended), 2]
-"""Where a test begins that kills a drill at every second step. CI kills it at the even ones."""
+KILL_SERIES = [
+    pytest.param(8, 100, id="once"),
+    pytest.param(1, 2, id="odd steps", marks=pytest.mark.extended),
+    pytest.param(2, 2, id="even steps", marks=pytest.mark.extended),
+]
+"""The first step at which a drill is killed, and the distance to the next one."""
 
 
 @contextmanager

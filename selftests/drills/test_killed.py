@@ -4,18 +4,20 @@ from itertools import count
 
 import pytest
 
-from selftests.drills.killed import FIRST_STEPS, drill, kinds, lab_and_runners
+from selftests.drills.killed import KILL_SERIES, drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
 
 
-@pytest.mark.parametrize("first", FIRST_STEPS)
+@pytest.mark.parametrize(("first", "distance"), KILL_SERIES)
 @pytest.mark.parametrize("gate", ["C.5", "C.6", "F6-2", "F6-2R"])
-def test_after_sigkill_the_node_restores_itself_and_the_next_run_reports_it(tmp_path, gate, first):
+def test_after_sigkill_the_node_restores_itself_and_the_next_run_reports_it(
+    tmp_path, gate, first, distance
+):
     with lab_and_runners(tmp_path) as (lab, runners):
         killed = ""
-        for at in count(first, 2):
+        for at in count(first, distance):
             ended = drill(runners, Kill(gate, at))
             if killed:
                 inspection = runners.told_of(killed)

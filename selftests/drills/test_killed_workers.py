@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from rke2_acceptance.lab.model.phase import Phase
-from selftests.drills.killed import FIRST_STEPS, drill, kinds, lab_and_runners
+from selftests.drills.killed import KILL_SERIES, drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
@@ -24,12 +24,14 @@ def cordon(world, name, *, wanted):
     world.objects.merge("Node", "", name, {"spec": {"unschedulable": wanted or None}})
 
 
-@pytest.mark.parametrize("first", FIRST_STEPS)
+@pytest.mark.parametrize(("first", "distance"), KILL_SERIES)
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
-def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(tmp_path, gate, first):
+def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(
+    tmp_path, gate, first, distance
+):
     with workers(tmp_path) as (lab, runners):
         killed = ""
-        for at in count(first, 2):
+        for at in count(first, distance):
             ended = drill(runners, Kill(gate, at))
             if killed:
                 inspection = runners.told_of(killed)
@@ -95,6 +97,7 @@ def test_a_cordon_without_an_undo_timer_is_reported_but_not_removed(tmp_path):
 
 
 @pytest.mark.parametrize("gate", ["W-1", "W-2"])
+@pytest.mark.extended
 def test_after_a_signal_the_worker_is_brought_back_at_once(tmp_path, gate):
     with workers(tmp_path) as (lab, runners):
         for number, (step, at) in enumerate(_changes(kinds(runners, gate))):

@@ -229,14 +229,20 @@ def test_the_readmes_runbook_commands_work_in_a_checkout(tmp_path):
 
 
 @pytest.mark.external
-def test_the_installed_package_does_what_the_readme_and_the_tutorial_say(tmp_path, subtests):
+def test_the_installed_package_does_what_the_readme_says(tmp_path, subtests):
     """This is one test, because each worker would otherwise install and compile the package."""
     venv = install_as_in_the_readme(tmp_path)
     with subtests.test("README"):
         follow_the_readme(Shell(tmp_path / "readme", tmp_path / "bin"))
+    with subtests.test("custom checks"):
+        run_custom_checks(Shell(tmp_path / "custom", venv / "bin"))
+
+
+@pytest.mark.external
+@pytest.mark.extended
+def test_the_installed_package_runs_the_tutorial_and_the_runbook(tmp_path, subtests):
+    install_as_in_the_readme(tmp_path)
     with subtests.test("tutorial"):
         follow_the_tutorial(Shell(tmp_path / "tutorial", tmp_path / "bin"))
     with subtests.test("runbook"):
         run_the_runbook(Shell(tmp_path / "runbook", tmp_path / "bin"))
-    with subtests.test("custom checks"):
-        run_custom_checks(Shell(tmp_path / "custom", venv / "bin"))

@@ -94,6 +94,7 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path)
         assert "it has been removed" not in runners.run(SELECTED).text
 
 
+@pytest.mark.extended
 def test_after_a_signal_all_is_removed_at_once(tmp_path):
     with start_lab(tmp_path) as (lab, runners):
         for number, (kind, at) in enumerate(number_steps(runners).items()):

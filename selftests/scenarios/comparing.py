@@ -13,9 +13,10 @@ SATISFIED = frozenset({"PASS", "ATTESTED", "DEFERRED"})
 """The verdicts with which a run exits 0."""
 
 
-def cases(paths):
+def cases(paths, extended=()):
     """Return the paths as test parameters. Replaying a scenario is slow, so all are thorough."""
-    return [pytest.param(path, id=path.stem, marks=pytest.mark.thorough) for path in paths]
+    marks = {False: [pytest.mark.thorough], True: [pytest.mark.thorough, pytest.mark.extended]}
+    return [pytest.param(path, id=path.stem, marks=marks[path in extended]) for path in paths]
 
 
 def expected(scenario, key):
@@ -69,9 +70,21 @@ def files(folder):
     return sorted((SCENARIOS / folder).glob("*.yaml"))
 
 
-def parametrize_scenarios(folder):
-    """Return a mark that parametrizes `path` with the directory's scenario files."""
-    return pytest.mark.parametrize("path", cases(files(folder)))
+def parametrize_scenarios(folder, *, repeats_in_ci=True):
+    """Return a mark that parametrizes `path` with the directory's scenario files.
+
+    Without `repeats_in_ci`, a scenario is extended if an earlier one expects the same verdicts.
+    """
+    paths = files(folder)
+    return pytest.mark.parametrize(
+        "path", cases(paths, () if repeats_in_ci else _list_repeats(paths))
+    )
+
+
+def _list_repeats(paths):
+    """Return the scenarios that expect the same verdicts as an earlier one."""
+    verdicts = [load_scenario(path).expect for path in paths]
+    return [path for index, path in enumerate(paths) if verdicts[index] in verdicts[:index]]
 
 
 def ids(gates):

@@ -26,8 +26,10 @@ FORBIDDEN_OUTPUT = ("hunter2", "68 75 6e", "68756e", "aHVudGVyMg", "\x1b", "\u20
 
 
 def cases():
+    """Return each scenario for each phase. Phase F repeats phase G's checks on another Secret."""
+    marks = {"0": (), "f": pytest.mark.extended, "g": ()}
     return [
-        pytest.param(path, phase, id=f"{path.stem}-{phase}")
+        pytest.param(path, phase, id=f"{path.stem}-{phase}", marks=marks[phase])
         for path in FILES
         for phase in GATES_BY_PHASE
     ]

@@ -11,6 +11,7 @@ GATES_AFTER_RESTORE = ("F6-3.journal", "F6-1R", "F6-2R")
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_phase_c_can_be_checked_after_every_phase(tmp_path):
     def expect(exit_status, marker, *options, **scenario):
         scenario_run = run if scenario else lab

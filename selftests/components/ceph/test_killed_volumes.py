@@ -106,6 +106,7 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path)
         assert "dead run" not in runners.run("--gate=E.3").text
 
 
+@pytest.mark.extended
 def test_after_a_signal_everything_is_removed_and_reported(tmp_path):
     with start_lab(tmp_path) as (lab, runners):
         populate(lab)

@@ -136,6 +136,7 @@ def test_credentials_are_registered_for_redaction(monkeypatch):
         ("upgrade check", "may be a secret"),
     ],
 )
+@pytest.mark.extended
 def test_no_output_or_file_of_a_whole_run_has_a_secret(tmp_path, command, proof):
     rng = random.Random(command)
     secrets = []

@@ -22,11 +22,13 @@ SELECTED = {
     "W-2": "--gate=W-2",
 }
 KILL_SERIES = [
-    pytest.param(8, 100, id="once"),
+    pytest.param(None, 100, id="once"),
     pytest.param(1, 2, id="odd steps", marks=pytest.mark.extended),
     pytest.param(2, 2, id="even steps", marks=pytest.mark.extended),
 ]
-"""The first step at which a drill is killed, and the distance to the next one."""
+"""The first step at which a drill is killed, by default its fault, and the distance to the next."""
+FAULT_STEPS = {"C.5": 8, "C.6": 8, "F6-2": 8, "F6-2R": 8, "W-1": 9, "W-2": 7}
+"""The number of the line that a drill logs once it has caused its fault."""
 
 
 @contextmanager

@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 
-from selftests.drills.killed import KILL_SERIES, drill, kinds, lab_and_runners
+from selftests.drills.killed import FAULT_STEPS, KILL_SERIES, drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
@@ -17,7 +17,7 @@ def test_after_sigkill_the_node_restores_itself_and_the_next_run_reports_it(
 ):
     with lab_and_runners(tmp_path) as (lab, runners):
         killed = ""
-        for at in count(first, distance):
+        for at in count(first or FAULT_STEPS[gate], distance):
             ended = drill(runners, Kill(gate, at))
             if killed:
                 inspection = runners.told_of(killed)

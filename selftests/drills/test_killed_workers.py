@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from rke2_acceptance.lab.model.phase import Phase
-from selftests.drills.killed import KILL_SERIES, drill, kinds, lab_and_runners
+from selftests.drills.killed import FAULT_STEPS, KILL_SERIES, drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
@@ -31,7 +31,7 @@ def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(
 ):
     with workers(tmp_path) as (lab, runners):
         killed = ""
-        for at in count(first, distance):
+        for at in count(first or FAULT_STEPS[gate], distance):
             ended = drill(runners, Kill(gate, at))
             if killed:
                 inspection = runners.told_of(killed)

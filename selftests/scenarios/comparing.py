@@ -6,6 +6,7 @@ import pytest
 
 from rke2_acceptance.gates import get_gate
 from rke2_acceptance.lab.scenario import load_scenario
+from selftests.golden.files import read_golden_verdicts
 from selftests.scenarios.replay import SCENARIOS, replay
 from selftests.session.suite import log_lines
 
@@ -70,21 +71,36 @@ def files(folder):
     return sorted((SCENARIOS / folder).glob("*.yaml"))
 
 
+def get_scenario_name(path):
+    return str(path.relative_to(SCENARIOS))
+
+
+def split_by_need_for_a_run(paths):
+    """Return the scenarios that need a whole run, and those that repeat the verdicts of one."""
+    golden = read_golden_verdicts()
+    whole_runs = []
+    repeats = []
+    covered = []
+    for path in paths:
+        # A new scenario has no golden verdicts yet.
+        verdicts = golden.get(get_scenario_name(path))
+        if verdicts in covered and "BLOCKED" not in verdicts.values():
+            repeats.append(path)
+            continue
+        whole_runs.append(path)
+        if verdicts:
+            covered.append(verdicts)
+    return whole_runs, repeats
+
+
 def parametrize_scenarios(folder, *, repeats_in_ci=True):
     """Return a mark that parametrizes `path` with the directory's scenario files.
 
-    Without `repeats_in_ci`, a scenario is extended if an earlier one expects the same verdicts.
+    Without `repeats_in_ci`, a scenario is extended if it repeats the verdicts of an earlier one.
     """
     paths = files(folder)
-    return pytest.mark.parametrize(
-        "path", cases(paths, () if repeats_in_ci else _list_repeats(paths))
-    )
-
-
-def _list_repeats(paths):
-    """Return the scenarios that expect the same verdicts as an earlier one."""
-    verdicts = [load_scenario(path).expect for path in paths]
-    return [path for index, path in enumerate(paths) if verdicts[index] in verdicts[:index]]
+    extended = () if repeats_in_ci else split_by_need_for_a_run(paths)[1]
+    return pytest.mark.parametrize("path", cases(paths, extended))
 
 
 def ids(gates):

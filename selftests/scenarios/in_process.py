@@ -17,8 +17,7 @@ from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.components.gate_runner import run_gate
 from selftests.golden.files import assert_golden_verdicts, read_golden_verdicts
 from selftests.health.harness import serve_lab
-from selftests.scenarios.comparing import expected
-from selftests.scenarios.replay import SCENARIOS
+from selftests.scenarios.comparing import expected, get_scenario_name
 
 # What the log of a whole run says about the earlier phases.
 _ALL_PASSED = {gate.id: Verdict.PASS for gate in GATES}
@@ -30,32 +29,10 @@ class _Client(RemoteClient):
     forget = RemoteClient.clear_cache
 
 
-def _get_name(path):
-    return str(path.relative_to(SCENARIOS))
-
-
-def split_by_need_for_a_run(paths):
-    """Return the scenarios that need a whole run, and those that repeat the verdicts of one."""
-    golden = read_golden_verdicts()
-    whole_runs = []
-    repeats = []
-    covered = []
-    for path in paths:
-        # A new scenario has no golden verdicts yet.
-        verdicts = golden.get(_get_name(path))
-        if verdicts in covered and "BLOCKED" not in verdicts.values():
-            repeats.append(path)
-            continue
-        whole_runs.append(path)
-        if verdicts:
-            covered.append(verdicts)
-    return whole_runs, repeats
-
-
 def replay_in_process(path, directory, phase, applied_before=frozenset()):
     """Run the gates that have golden verdicts for the scenario, and assert what they decide."""
     scenario = load_scenario(path)
-    name = _get_name(path)
+    name = get_scenario_name(path)
     outcomes = {}
     settings = LabSettings(directory, (scenario,), phase=Phase.from_name(phase))
     with serve_lab(settings) as (lab, inventory, _):

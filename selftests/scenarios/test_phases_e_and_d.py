@@ -15,9 +15,10 @@ from selftests.scenarios.comparing import (
     ids,
     parametrize_scenarios,
     replay_and_compare,
+    split_by_need_for_a_run,
     steps,
 )
-from selftests.scenarios.in_process import replay_in_process, split_by_need_for_a_run
+from selftests.scenarios.in_process import replay_in_process
 from selftests.scenarios.replay import replay
 
 pytestmark = pytest.mark.thorough

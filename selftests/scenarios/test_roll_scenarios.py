@@ -47,7 +47,7 @@ CAUSES = {
     "workload-stays-down": "rke2-snapshot-controller has 0 of 1",
     "wrong-revision": "v1.36.4+rke2r1",
 }
-# Each scenario is a whole run, and the tests of the rolls' gates cover the same faults in process.
+# Each scenario is a whole run, so CI runs only these.
 RUN_IN_CI = {
     "corrupt-snapshot-copy",
     "downgrade",
@@ -95,6 +95,10 @@ def prepare(request, tmp_path_factory):
         return shutil.copytree(stages / str(positions[step]), reports)
 
     return copy_stage
+
+
+def test_the_scenarios_that_ci_runs_exist():
+    assert {path.stem for path in FILES} >= RUN_IN_CI
 
 
 def build_case(path):

@@ -5,8 +5,8 @@ import pytest
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from selftests.passed import pass_all_before
-from selftests.scenarios.comparing import cases, compare, expected
-from selftests.scenarios.in_process import replay_in_process, split_by_need_for_a_run
+from selftests.scenarios.comparing import cases, compare, expected, split_by_need_for_a_run
+from selftests.scenarios.in_process import replay_in_process
 from selftests.scenarios.replay import SCENARIOS, needs_phase_b, replay
 
 WHOLE_RUNS, REPEATS = split_by_need_for_a_run(sorted(SCENARIOS.glob("*.yaml")))

@@ -13,20 +13,34 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class NodeCommand:
-    """One step of `node.sh` on one node."""
+    """One step of `node.sh` on one node.
+
+    Attributes:
+        input_file: The workstation's file that the step reads, unless the attempt names it.
+        attempt_id: The restore whose script runs the step, if that is not the present one.
+    """
 
     node: str
     step: str
     arguments: tuple[str, ...] = ()
+    input_file: str = ""
+    attempt_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """What the operator may do now. Its commands are safe in any order, and at any later time."""
+    """What the operator may do now, or at any later time.
+
+    The commands run in order. If one fails, the remaining ones for that node are left out.
+
+    Attributes:
+        stops_at_failure: Whether a failure also leaves out the commands for all other nodes.
+    """
 
     title: str
     commands: tuple[NodeCommand, ...]
     note: str = ""
+    stops_at_failure: bool = False
 
 
 @dataclass(frozen=True, slots=True)

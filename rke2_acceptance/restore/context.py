@@ -44,6 +44,7 @@ class RestoreRequest:
     is_rollback: bool = False
     version: str = ""
     installer: Path | None = None
+    artifacts: Path | None = None
     save_directory: Path | None = None
     authorized_by: str = ""
     window: float = 0.0

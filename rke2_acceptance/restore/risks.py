@@ -1,0 +1,14 @@
+"""The risks that a named person can accept although they are not gates of the step."""
+
+from typing import Final
+
+RISKS_BY_STEP: Final = {
+    "before": ("volumes", "undrained", "unstaged"),
+    "next": (
+        *("quorum", "regained-quorum", "off-majority", "volumes", "killall", "unsaved"),
+        *("undrained", "unstaged", "normal-start", "stale-caches"),
+    ),
+    "abandon": ("unrecovered",),
+}
+RISKS_OF_ONE_NODE: Final = ("unsaved", "killall", "stale-caches")
+"""These may be followed by a space and a node's name. Without one, they cover every node."""

@@ -89,6 +89,9 @@ def pytest_rke2_restore_step_starting(
     path = _get_printed_commands_path(child)
     if is_new:
         path.unlink(missing_ok=True)
+    # The replay counts the failures again.
+    for record in directory.glob("failure-*"):
+        record.unlink(missing_ok=True)
     for line in path.read_text("utf-8").splitlines() if path.exists() else ():
         child.send(json.loads(line), "the printed commands")
 

@@ -17,6 +17,14 @@ if TYPE_CHECKING:
 
 # The path of a socket has at most 104 bytes, of which OpenSSH's own suffixes take about 60.
 _MAX_SOCKET_DIRECTORY_LENGTH: Final = 38
+_COMMON_OPTIONS: Final = (
+    "StrictHostKeyChecking yes",
+    "UpdateHostKeys no",
+    # Neither a silent host nor a prompt for a login password may hold up the other hosts.
+    "ConnectTimeout 30",
+    "ServerAliveInterval 15",
+    "PreferredAuthentications publickey",
+)
 
 
 def format_ssh_config(transport: BastionTransport, hosts: Iterable[str]) -> str:
@@ -39,9 +47,7 @@ def format_ssh_config(transport: BastionTransport, hosts: Iterable[str]) -> str:
         # The suite cannot reach such a host either, and prints no command for it.
         with suppress(TransportError):
             add_host(host, transport.get_host(host).connector)
-    blocks.append(
-        "Host *\n  StrictHostKeyChecking yes\n  UpdateHostKeys no\n  ServerAliveInterval 15"
-    )
+    blocks.append("\n  ".join(["Host *", *_COMMON_OPTIONS]))
     return "\n\n".join(blocks) + "\n"
 
 

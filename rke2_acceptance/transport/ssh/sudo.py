@@ -177,6 +177,13 @@ class SudoPassword:
                     self._is_required[connection] = self._try_password(host, connection, timeout)
         return self._is_required[connection]
 
+    def is_required_on(self, host: str) -> bool:
+        """Return whether the host has asked for the password in this run, and has accepted it."""
+        return any(
+            is_required and connection.peer.name == host
+            for connection, is_required in self._is_required.copy().items()
+        )
+
     def start_command(
         self, session: Channel, command: str, *, keep_stdin_open: bool = False, deadline: Deadline
     ) -> bool:

@@ -23,32 +23,102 @@ from rke2_acceptance.lab.model.provision import INSTALLER_SCRIPT
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
+from rke2_acceptance.restore.action_file import ActionFile, FailureRecord, RemoteCommand
 
 # A reset or a start that takes longer is stuck, which is for the gates to find out.
 _SETTLE_SECONDS = 3.0
 _REPLAY_SPEED = 10
+_MAX_ERRORS_LENGTH = 4000
 
 
 async def run_printed_command(world: World, line: str, directory: Path) -> tuple[int, str]:
-    """Run a printed `ssh` command as the workstation would, and return its status and errors."""
+    """Run a printed line as `action.sh` would, and return its exit status and its errors."""
+    action = _parse_line(line, directory)
+    workspace = (directory / shlex.split(line)[1]).parent
+    failures: dict[str, int] = {}
+    all_errors = ""
+    for command in action.commands:
+        if command.node in failures or (failures and action.stops_at_failure):
+            continue
+        try:
+            status, errors = await _run_command(world, command, directory)
+        except (OSError, zipfile.BadZipFile, UnicodeError) as error:
+            status = 1
+            errors = f"{error}\n"
+        all_errors += errors
+        if status:
+            failures[command.node] = status
+        if command.record:
+            _record_result(workspace / command.record, status, errors)
+    return next(iter(failures.values()), 0), all_errors
+
+
+def list_printed_steps(line: str, directory: Path) -> list[tuple[str, ...]]:
+    """Return the node, the step and the arguments of each command that a printed line runs."""
+    commands = _parse_line(line, directory).commands
+    return [(command.node, *shlex.split(command.step)) for command in commands]
+
+
+def _parse_line(line: str, directory: Path) -> ActionFile:
+    """Return the commands of a line that this release or 0.4.0 has printed."""
     words = shlex.split(line)
+    if "-F" in words:
+        return ActionFile((_parse_ssh_line(words),))
+    script = (directory / words[1]).read_text("utf-8")
+    return _parse_line(script, directory) if words[0] == "sh" else ActionFile.parse(script)
+
+
+def _parse_ssh_line(words: list[str]) -> RemoteCommand:
+    """Return the command in a line of 0.4.0, which printed one call of `ssh` for each step."""
     start = words.index("-F") + 2
     end = words.index("<") if "<" in words else len(words)
-    host = world.hosts[words[start]]
-    if host.link is not LinkState.UP:
-        return 255, f"ssh: connect to host {host.name}: No route to host"
-    if words[0] == "unzip":
-        with zipfile.ZipFile(directory / words[2]) as archive:
-            content = archive.read(archive.namelist()[0])
-    else:
-        content = (directory / words[end + 1]).read_bytes()
-    streams = Streams(Stdin(content))
+    remote = " ".join(words[start + 1 : end]).removeprefix("sudo ")
+    is_archive = words[0] == "unzip"
+    target = re.fullmatch("f=(.+);", words[2])
+    return RemoteCommand(
+        words[start],
+        shlex.join(shlex.split(remote)[2:]) or "guard",
+        remote,
+        input=words[2] if is_archive else words[end + 1],
+        reader="unzip" if is_archive else "cat",
+        output=target[1] if target else "",
+    )
+
+
+async def _run_command(world: World, command: RemoteCommand, directory: Path) -> tuple[int, str]:
+    """Run one command on its host, and return its exit status and its errors."""
+    streams = Streams(Stdin(_read_input(command, directory)))
+    host = world.hosts.get(command.node)
+    if host is None or host.link is not LinkState.UP:
+        return 255, f"ssh: connect to host {command.node}: No route to host\n"
     shell = Shell.login(world, host, "root")
-    status = await shell.run_line(" ".join(words[start + 1 : end]).removeprefix("sudo "), streams)
+    status = await shell.run_line(command.remote, streams)
     world.timeline.notify_watchers()
-    if status == 0 and (target := re.fullmatch("f=(.+);", words[2])):
-        _write_private_file(directory / target[1], bytes(streams.out))
+    if status == 0 and command.output:
+        _write_private_file(directory / command.output, bytes(streams.out))
     return status, streams.err.decode(errors="replace") + "".join(shell.session.unsupported)
+
+
+def _read_input(command: RemoteCommand, directory: Path) -> bytes:
+    """Return what the command receives on its standard input."""
+    path = directory / command.input
+    if command.reader == "unzip":
+        with zipfile.ZipFile(path) as archive:
+            return archive.read(archive.namelist()[0])
+    if command.reader == "iconv":
+        return path.read_bytes().decode("utf-16").encode()
+    return path.read_bytes() if command.input else b""
+
+
+def _record_result(path: Path, status: int, errors: str) -> None:
+    """Count a command's failure, or remove the record of its failures after a success."""
+    if status == 0:
+        path.unlink(missing_ok=True)
+        return
+    previous = FailureRecord.load(path)
+    count = previous.count + 1 if previous else 1
+    record = FailureRecord(status, count, errors[-_MAX_ERRORS_LENGTH:])
+    _write_private_file(path, record.format().encode())
 
 
 def _write_private_file(path: Path, content: bytes) -> None:
@@ -66,17 +136,20 @@ async def _run_action(world: World, message: dict[str, Any]) -> None:
     # The history is replayed before these commands, so it must not contain their effects.
     world.rolls.history = History()
     world.delays = replace(delays, **faster)
+    directory = Path(message["directory"])
+    steps: set[str] = set()
     try:
         for line in message["restore-commands"]:
             # If the operator has removed a file, the command fails, and is printed again.
             with suppress(OSError):
-                await run_printed_command(world, line, Path(message["directory"]))
+                await run_printed_command(world, line, directory)
+                steps.update(step for _, step, *_ in list_printed_steps(line, directory))
         if tasks := [task for host in world.hosts.values() for task in _list_jobs(host)]:
             await asyncio.wait(tasks, timeout=_SETTLE_SECONDS)
     finally:
         world.rolls.history = history
         world.delays = delays
-    if history.has_begun and any(" finish " in line for line in message["restore-commands"]):
+    if history.has_begun and "finish" in steps:
         _record_versions(world)
 
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.restore.snapshot import remove_markers
@@ -45,6 +47,12 @@ class ResetRun:
     node: str
     unit: TransientUnit
     lines: tuple[LogLine, ...]
+
+
+@cache
+def read_reset_functions() -> str:
+    """Return the shell functions with which both the drill and a real restore start a reset."""
+    return Path(__file__).with_suffix(".sh").read_text("utf-8")
 
 
 def get_reset_unit_name(run: str) -> str:
@@ -177,10 +185,14 @@ _KNOWN_FAILURES = (
 )
 
 
-def evaluate_reset(run: ResetRun) -> ResetVerdict:
+def evaluate_reset(run: ResetRun, moved_to: str = "") -> ResetVerdict:
     """Return whether the reset is still running, has succeeded or has failed.
 
     Anything other than success, or running within the time limit, leads to a FREEZE.
+
+    Args:
+        run: The reset's unit and output.
+        moved_to: Where the caller moved the old database before the reset, if it did.
 
     Raises:
         InconclusiveError: The unit does not exist, because it was never started or the node
@@ -189,7 +201,10 @@ def evaluate_reset(run: ResetRun) -> ResetVerdict:
     progress = run.unit.progress
     if progress is UnitProgress.ABSENT:
         observed = "the reset never began, or the node was rebooted"
-        details = [f"{run.unit.name} does not exist", DB_STATE_UNKNOWN]
+        details = [
+            f"{run.unit.name} does not exist",
+            _describe_database(DB_STATE_UNKNOWN, moved_to),
+        ]
         raise InconclusiveError(
             Finding(observed, where=run.node, details=details, hint="start nothing")
         )
@@ -202,7 +217,8 @@ def evaluate_reset(run: ResetRun) -> ResetVerdict:
         return ResetVerdict(
             ResetState.SUCCEEDED, f"{run.node}: exited 0 and logged its success message"
         )
-    return ResetVerdict(ResetState.FAILED, _describe_failure(run, logged_success=logged_success))
+    reason = _describe_failure(run, moved_to, logged_success=logged_success)
+    return ResetVerdict(ResetState.FAILED, reason)
 
 
 def is_reset_success_line(line: LogLine) -> bool:
@@ -210,7 +226,15 @@ def is_reset_success_line(line: LogLine) -> bool:
     return line.level is not None and _SUCCESS_MESSAGE.fullmatch(line.message) is not None
 
 
-def _describe_failure(run: ResetRun, *, logged_success: bool) -> str:
+def _describe_database(state: str, moved_to: str) -> str:
+    """Return the state of the database, corrected for a move that RKE2 does not know about."""
+    if not moved_to:
+        return state
+    location = f"the old database is in {moved_to}"
+    return location if state in {DB_UNTOUCHED, DB_MOVED_ASIDE} else f"{state}, and {location}"
+
+
+def _describe_failure(run: ResetRun, moved_to: str, *, logged_success: bool) -> str:
     """Return a finding with the cause of a failed reset and the state of the database."""
     cause, database = _classify_failure(run)
     exit_description = _describe_exit(run)
@@ -226,7 +250,7 @@ def _describe_failure(run: ResetRun, *, logged_success: bool) -> str:
     last = next(_rank_failure_lines(run), None)
     last_error = f"it logged {excerpt(last.text) if last else 'no error'}"
     return Finding(
-        f"{cause}; {database}",
+        f"{cause}; {_describe_database(database, moved_to)}",
         where=run.node,
         details=[f"the reset on {run.node} {exit_description}", last_error],
         hint="start nothing, never repeat it blindly",

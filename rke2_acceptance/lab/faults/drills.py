@@ -11,7 +11,7 @@ from rke2_acceptance.lab.faults.registry import (
     parse_cut_location,
     require_host,
 )
-from rke2_acceptance.lab.model import transient_units
+from rke2_acceptance.lab.model import killall, transient_units
 from rke2_acceptance.lab.model.host import TransientService
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import PendingLinkCut
@@ -89,6 +89,21 @@ def etcd_election_slow(world: World, node: str = "rke-cp02", seconds: float = 3.
 def killall_leaves_etcd_running(world: World, node: str = "rke-cp02") -> None:
     """Make rke2-killall.sh do nothing on the node, so that no outage happens."""
     world.faults.killall_ignored_nodes.add(require_host(world, node).name)
+
+
+@fault("old-killall", "the node has the rke2-killall.sh of v1.30.3, which deletes RKE2's mounts")
+def old_killall(world: World, node: str = "rke-cp02") -> None:
+    """Install the old script, which does harm together with `database-mounted`."""
+    host = require_host(world, node)
+    killall.install_killall(host, host.machine.paths.prefix, is_old=True)
+
+
+@fault("database-mounted", "this directory of RKE2's data on the node is a file system of its own")
+def database_mounted(world: World, node: str = "rke-cp02", directory: str = "server/db") -> None:
+    """Add a mount at a path that is relative to the data directory."""
+    host = require_host(world, node)
+    target = posixpath.normpath(posixpath.join(host.data_dir, directory))
+    host.mounts.append(f"/dev/sdb1 {target} ext4 rw,relatime 0 0")
 
 
 @fault("server-stop-fails", "`systemctl stop rke2-server` fails on the node")

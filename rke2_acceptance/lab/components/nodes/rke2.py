@@ -14,7 +14,7 @@ from rke2_acceptance.lab.components.restore.reset import ClusterReset
 from rke2_acceptance.lab.components.restore.snapshots import run_etcd_snapshot
 from rke2_acceptance.lab.components.rolls.certificates import run_certificate_rotate
 from rke2_acceptance.lab.components.secrets.encryption import run_secrets_encrypt
-from rke2_acceptance.lab.model import actions, journal
+from rke2_acceptance.lab.model import actions, journal, killall
 from rke2_acceptance.lab.model.filesystem import DELETED_SUFFIX, FileError
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
@@ -110,6 +110,8 @@ async def rke2_killall(call: Invocation) -> int:
         return call.fail("rke2-killall.sh: must be run as root")
     data_dir = call.shell.variables.get("RKE2_DATA_DIR", Rke2Paths().data_dir)
     actions.run_rke2_killall(call.world, call.host, data_dir)
+    script = call.read_file(call.shell.find_executable(call.argv[0]) or call.argv[0])
+    killall.remove_data_mounts(call.host, script.decode(), data_dir)
     return 0
 
 

@@ -20,7 +20,8 @@ _DEFAULT_FILE: Final = "cluster.yaml"
 _DESCRIPTION: Final = f"""\
 Log in to a server, discover its cluster, and write the result as an inventory.
 FILE is {_DEFAULT_FILE} by default, and is never overwritten. The cluster is only read.
-Exit status: 0 written; 1 not written, or a node could not be verified; 4 the run was refused."""
+While the API is down, a draft is written from etcd's data on that server.
+Exit status: 0 written; 1 not written, a draft, or a node is not verified; 4 the run was refused."""
 _PRINT_OPTION: Final = {
     "--print-schema": {"action": "store_true", "help": "print the JSON Schema of inventories"}
 }

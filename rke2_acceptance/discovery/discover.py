@@ -20,6 +20,7 @@ from rke2_acceptance.discovery.hosts import (
 from rke2_acceptance.discovery.nodes import (
     apply_host_facts,
     build_nodes,
+    choose_login,
     read_aliases,
     reject_if_wrong_machine,
 )
@@ -44,6 +45,7 @@ from rke2_acceptance.transport.errors import AuthenticationError, TransportError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
+    from rke2_acceptance.queries.requests import Request
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _MAX_NAME_LENGTH: Final = 40
@@ -105,22 +107,72 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
     Raises:
         InconclusiveError: The server did not tell which nodes there are.
     """
-    seed = _use_nodes(seed, seed.nodes, client)
+    seed = use_nodes(seed, seed.nodes, client)
     server = query_login_server(seed, client)
-    nodes = build_nodes(server, seed.nodes[0].login, read_aliases(seed.ssh_config))
-    cluster, configured_cni = _apply_server_settings(seed, server, nodes[0])
-    cluster = _use_nodes(cluster, _apply_given_user(nodes, client), client)
-
-    facts, others = {cluster.admin_host: server.facts}, cluster.nodes[1:]
-    cluster = _query_nodes(cluster, others, facts, client)
-    if retried := list(_list_second_attempts(cluster, others, facts, client)):
-        by_name = {node.name: node for node in (*cluster.nodes, *retried)}
-        cluster = _query_nodes(replace(cluster, nodes=(*by_name.values(),)), retried, facts, client)
-    usable = {node.name for node in cluster.nodes if not node.unreachable_reason}
-    facts = {name: host_facts for name, host_facts in facts.items() if name in usable}
+    cluster, configured_cni, facts = reach_nodes(seed, server, client)
     unverified = frozenset(node.name for node in cluster.nodes if node.name not in facts)
     cluster, installed = _detect_parts(cluster, configured_cni, facts, client)
     return Discovery(cluster, server.cluster_uid, unverified, installed.autoscaled)
+
+
+def reach_nodes(
+    seed: Cluster, server: LoginServer, client: RemoteClient
+) -> tuple[Cluster, Cni | None, dict[str, HostFacts]]:
+    """Log in to the reported nodes, and return the cluster, its configured CNI and their facts."""
+    nodes = build_nodes(server, seed.nodes[0].login, read_aliases(seed.ssh_config))
+    cluster, configured_cni = _apply_server_settings(seed, server, nodes[0])
+    cluster = use_nodes(cluster, _apply_given_user(nodes, client), client)
+    tried = {node.name: node for node in cluster.nodes}
+
+    facts = {cluster.admin_host: server.facts}
+    others = cluster.nodes[1:]
+    cluster = _query_nodes(cluster, others, facts, client)
+    if retried := list(_list_second_attempts(cluster, others, facts, client)):
+        tried |= {node.name: node for node in retried}
+        by_name = {node.name: node for node in (*cluster.nodes, *retried)}
+        cluster = _query_nodes(replace(cluster, nodes=(*by_name.values(),)), retried, facts, client)
+    usable = {node.name for node in cluster.nodes if not node.unreachable_reason}
+    if seed.api_was_down:
+        nodes = [
+            node
+            if node.name in usable and node.name in facts
+            else _keep_for_draft(node, tried[node.name], facts.get(node.name), nodes[0])
+            for node in cluster.nodes
+        ]
+        cluster = replace(cluster, nodes=tuple(nodes))
+        client.extend(cluster)
+    return cluster, configured_cni, {name: facts[name] for name in facts if name in usable}
+
+
+def _keep_for_draft(node: Node, reported: Node, facts: HostFacts | None, server: Node) -> Node:
+    """Return an unverified node as a restore needs it, which must not overlook any server.
+
+    A host with another machine ID may have been reinstalled. It keeps its address, and the
+    transport goes on refusing it. RKE2's prefix is taken to be that of the login server.
+    """
+    if node.unreachable_reason and not (facts and facts.machine_id == reported.machine_id):
+        node = reported
+    if node.paths and server.paths:
+        return replace(node, paths=replace(node.paths, prefix=server.paths.prefix))
+    return node
+
+
+def change_login_server(
+    earlier: Cluster, server: Node, seed: Cluster, client: RemoteClient
+) -> Cluster:
+    """Return a remembered cluster as it is reached through this server, with the seed's login."""
+    login = use_nodes(seed, seed.nodes, client).first_control_plane.login
+    aliases = read_aliases(seed.ssh_config)
+    nodes = [replace(server, login=login)]
+    for node in earlier.nodes:
+        if node.name == server.name:
+            continue
+        if node.login.address or earlier.ssh_config != seed.ssh_config:
+            nodes.append(replace(node, login=choose_login(node, login, aliases)))
+        else:
+            nodes.append(replace(node, login=replace(node.login, via=None)))
+    cluster = replace(earlier, entry_node=server.name, ssh_config=seed.ssh_config)
+    return use_nodes(cluster, _apply_given_user(nodes, client), client)
 
 
 def describe_login_server(seed: Cluster, client: RemoteClient) -> Cluster:
@@ -130,7 +182,7 @@ def describe_login_server(seed: Cluster, client: RemoteClient) -> Cluster:
     """
     server = _name_login_node(seed)
     name = server.name
-    cluster = _use_nodes(replace(seed, entry_node=name, is_partial=True), [server], client)
+    cluster = use_nodes(replace(seed, entry_node=name, is_partial=True), [server], client)
     command = f"sudo -n test -d {DATA_DIR}/server/db/etcd/member"
     request = HostCommand(name, command, seed.limits.command)
     result = PathLookupClient(cluster, client).send([request])[request]
@@ -146,7 +198,7 @@ def describe_login_agent(seed: Cluster, reason: str, client: RemoteClient) -> Cl
     agent = replace(_name_login_node(seed), role=Role.WORKER)
     server = replace(seed.first_control_plane, name="unknown-server", unreachable_reason=reason)
     cluster = replace(seed, entry_node=agent.name, is_partial=True, discovery_errors=(reason,))
-    return _use_nodes(cluster, [server, agent], client)
+    return use_nodes(cluster, [server, agent], client)
 
 
 def _name_login_node(seed: Cluster) -> Node:
@@ -168,11 +220,9 @@ def _query_nodes(
         for node in nodes
         if not node.unreachable_reason
     }
-    batch = [
-        *requests.values(),
-        *detection.list_requests(cluster),
-        *build_identity_requests(cluster),
-    ]
+    batch: list[Request] = [*requests.values()]
+    if not cluster.api_was_down:
+        batch += [*detection.list_requests(cluster), *build_identity_requests(cluster)]
     if facts[cluster.admin_host].uses("keepalived"):
         batch.append(build_config_request(cluster, cluster.admin_host))
     # For a node with a machine ID, the transport uses sudo to compare the CA. Behind an alias that
@@ -207,6 +257,8 @@ def _list_second_attempts(
         if node.unreachable_reason or node.login.address:
             continue
         if host and host.machine_id != node.machine_id:
+            if cluster.api_was_down and str(node.address) in host.addresses:
+                continue  # It may have been reinstalled, and a draft leaves that to the operator.
             # Two clusters often have nodes of the same name, and only one can have the alias.
             yield replace(node, login=replace(server_login, address=str(node.address)))
         elif not host and node.login.via:
@@ -241,7 +293,7 @@ def _apply_given_user(nodes: Sequence[Node], client: RemoteClient) -> Sequence[N
     return [nodes[0], *map(apply_user, nodes[1:])]
 
 
-def _use_nodes(cluster: Cluster, nodes: Iterable[Node], client: RemoteClient) -> Cluster:
+def use_nodes(cluster: Cluster, nodes: Iterable[Node], client: RemoteClient) -> Cluster:
     """Return the cluster with these nodes, fitted to their aliases, and hand it to the client."""
     client.extend(cluster := replace(cluster, nodes=tuple(nodes)))
 

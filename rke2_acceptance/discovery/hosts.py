@@ -115,12 +115,18 @@ class ApiUnavailableError(InconclusiveError):
     """The login worked, but the server's API did not list the nodes.
 
     Attributes:
-        machine_id: The machine ID of the server.
+        facts: What the server says about itself.
+        paths: The paths in its settings.
     """
 
-    def __init__(self, reason: str, machine_id: str) -> None:
+    def __init__(self, reason: str, facts: HostFacts, paths: Rke2Paths) -> None:
         super().__init__(reason)
-        self.machine_id = machine_id
+        self.facts = facts
+        self.paths = paths
+
+
+class EtcdOnlyLoginError(ApiUnavailableError):
+    """The login server has no API server, which says nothing about the cluster's API."""
 
 
 class AgentLoginError(InconclusiveError):
@@ -188,7 +194,8 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
         return LoginServer(facts, *_list_nodes(seed, client))
     except InconclusiveError as error:
         if settings.get("disable-apiserver", [""])[-1] == "true":
-            raise _build_wrong_role_error(server.name, "an etcd-only server", {}) from None
+            wrong_role = _build_wrong_role_error(server.name, "an etcd-only server", {})
+            raise EtcdOnlyLoginError(str(wrong_role), facts, paths) from None
         failure = Finding(str(error))
         reason = Finding(
             f"the Kubernetes API on {server.name} did not list the nodes",
@@ -196,7 +203,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
             diagnose=[f"on {server.name}: sudo journalctl -u rke2-server -n 50"],
             fix=failure.fix,
         )
-        raise ApiUnavailableError(reason, facts.machine_id) from None
+        raise ApiUnavailableError(reason, facts, paths) from None
 
 
 def _list_kubectl_requests(seed: Cluster) -> list[Request]:

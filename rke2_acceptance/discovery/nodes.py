@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.discovery.hosts import HostFacts, LoginServer
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
+UNKNOWN_MACHINE_ID: Final = "0" * 32
+"""systemd gives no host this ID, so a node that has it gets no sudo."""
 _ALIAS_PATTERN: Final = re.compile(r"\w[\w.:-]*", re.ASCII)
 
 
@@ -95,7 +97,7 @@ def build_nodes(server: LoginServer, login: Login, aliases: Aliases) -> list[Nod
     nodes = [_build_node(node, number) for number, node in enumerate(reported, start=1)]
     login_node = _find_login_node(nodes, server.facts, str(login.alias))
     others = (
-        node if node.unreachable_reason else replace(node, login=_get_login(node, login, aliases))
+        node if node.unreachable_reason else replace(node, login=choose_login(node, login, aliases))
         for node in _reject_duplicates(
             [node for node in nodes if node.name != login_node.name], login_node
         )
@@ -204,7 +206,7 @@ def _reject_duplicates(nodes: list[Node], login_node: Node) -> Iterator[Node]:
             yield node
 
 
-def _get_login(node: Node, login: Login, aliases: Aliases) -> Login:
+def choose_login(node: Node, login: Login, aliases: Aliases) -> Login:
     """Return the operator's own alias for the node, or else the first login at its address."""
     if (alias := aliases.find(node.name, str(node.address))) and alias != login.alias:
         return Login(alias=alias)

@@ -29,11 +29,12 @@ from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Collection, Iterator, Mapping
     from pathlib import Path
 
     from rke2_acceptance.discovery.discover import Discovery
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.discovery.hosts import HostFacts
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _HEADER: Final = (
@@ -97,6 +98,11 @@ def write_inventory(cluster: Cluster, problems: Mapping[str, Finding], path: Pat
     if cluster.endpoint_error:
         header.append(f"An endpoint was left out: {Finding(cluster.endpoint_error).observed}.")
     text = render_inventory(cluster, header=header, node_comments=comments)
+    create_inventory_file(text, path)
+
+
+def create_inventory_file(text: str, path: Path) -> None:
+    """Validate the text and write it to a new file. This raises like `write_inventory`."""
     parse_inventory(text, path)
     file = path.open("x", encoding="utf-8")
     try:
@@ -128,6 +134,8 @@ def get_cluster_name(discovery: Discovery, reports: Path) -> str:
     """
     suffix = discovery.uid[:_UID_LENGTH]
     earlier = sorted(reports.glob(f"*-{suffix}/{_FILE_NAME}"))
+    # A restore that began while the API was down has a log, but no stored discovery.
+    earlier += sorted(reports.glob(f"*-{suffix}/restore"))
     return earlier[0].parent.name if earlier else f"{discovery.cluster.name}-{suffix}"
 
 
@@ -166,10 +174,12 @@ def remember(discovery: Discovery, reports: Path, forget: Collection[str]) -> Cl
                 inventory = _keep_known_nodes(
                     cluster, discovery.unverified, memory.inventories[key]
                 )
-        inventories = {} if cluster.discovery_errors else {key: inventory}
-        updated = _Memory(
-            (*present, *missing), memory.inventories | inventories, tuple(sorted(autoscaled))
-        )
+        inventories = dict(memory.inventories)
+        if not cluster.discovery_errors:
+            # The latest one is stored last.
+            inventories.pop(key, None)
+            inventories[key] = inventory
+        updated = _Memory((*present, *missing), inventories, tuple(sorted(autoscaled)))
         directory.replace(_FILE_NAME, msgspec.json.encode(updated))
     except (OSError, LedgerError, msgspec.DecodeError) as error:
         problem = Finding(
@@ -210,13 +220,34 @@ def _keep_known_nodes(cluster: Cluster, unverified: Collection[str], stored: str
 
 def recall(seed: Cluster, reports: Path) -> Cluster | None:
     """Return the cluster that the seed's login has led to most recently, or None."""
-    candidates = []
+    return next(_list_remembered(reports, _get_login_key(seed)), None)
+
+
+def recall_by_server(seed: Cluster, facts: HostFacts, reports: Path) -> tuple[Cluster, Node] | None:
+    """Return the latest cluster in which this host is a server, and its node, or None.
+
+    Clones of one image share a machine ID, so the address must match too.
+    """
+    for cluster in _list_remembered(reports):
+        for node in cluster.control_planes:
+            is_host = node.machine_id == facts.machine_id and str(node.address) in facts.addresses
+            if is_host and cluster.rehearsal == seed.rehearsal:
+                return cluster, node
+    return None
+
+
+def _list_remembered(reports: Path, login_key: str = "") -> Iterator[Cluster]:
+    """Yield the stored clusters of one login or of all, beginning with the latest."""
+    stored = []
     for path in reports.glob(f"*/{_FILE_NAME}"):
-        with suppress(OSError, LedgerError, msgspec.DecodeError, InventoryError):
-            if text := _read(PrivateDirectory(path.parent)).inventories.get(_get_login_key(seed)):
-                cluster = replace(parse_inventory(text, path), discovered=True)
-                candidates.append((path.stat().st_mtime, replace(cluster, name=path.parent.name)))
-    return max(candidates, key=lambda candidate: candidate[0])[1] if candidates else None
+        with suppress(OSError, LedgerError, msgspec.DecodeError):
+            stored.append((path.stat().st_mtime, path, _read(PrivateDirectory(path.parent))))
+    for _, path, memory in sorted(stored, reverse=True):
+        for key, text in reversed(memory.inventories.items()):
+            if login_key in {"", key}:
+                with suppress(InventoryError):
+                    cluster = parse_inventory(text, path)
+                    yield replace(cluster, name=path.parent.name, discovered=True)
 
 
 def _read(directory: PrivateDirectory) -> _Memory:

@@ -34,5 +34,7 @@ class FindingCode(StrEnum):
     """The host's key is in no known_hosts file."""
     LOGIN_REFUSED = "login-refused"
     """The host refused the login, or none was tried because other hosts had refused theirs."""
+    SUDO_UNCONFIRMED = "sudo-unconfirmed"
+    """A discovered node asks for the sudo password, and the operator has not confirmed it."""
     OTHER_MACHINE = "other-machine"
     """The host at a node's address has another machine ID, or the CA of another cluster."""

@@ -14,30 +14,28 @@ from rke2_acceptance.components.backup.losses import find_losses
 from rke2_acceptance.components.backup.saved_token import read_saved_token
 from rke2_acceptance.components.backup.verify import verify_snapshot
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
-from rke2_acceptance.components.nodes.private_files import is_absolute_path
 from rke2_acceptance.inventory.text import format_age, quote_argument, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Level, require_no_findings
 from rke2_acceptance.restore.rolls import find_latest_upgrade
+from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource
 from rke2_acceptance.rolls.checks.snapshots import WORKSTATION
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.components.backup.saved_token import SavedToken
-    from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile
     from rke2_acceptance.restore.context import RestoreContext
 
 
 def check_snapshot_restorable(ctx: RestoreContext) -> Iterator[Finding]:
     """Verify the snapshot with the token, and yield the findings that nobody can accept."""
     name = ctx.request.snapshot or _get_roll_snapshot(ctx)
-    downloaded = ctx.run.download_directory / posixpath.basename(name)
-    candidates = (Path(os.path.expanduser(name)), downloaded)  # noqa: PTH111 it never raises
-    path = next(filter(os.path.isfile, candidates), None)
-    if path is None:
-        yield _describe_missing_file(ctx, name, downloaded)
+    source = _create_finder(ctx).locate(name, ctx.run.roll_digest)
+    if source is None or source.remote:
+        yield _describe_missing_file(ctx, name, source)
         return
+    path = source.path
     assert ctx.request.token_file is not None
     token = read_saved_token(ctx.request.token_file)
     verification = verify_snapshot(path, token, ctx.run.progress)
@@ -96,37 +94,30 @@ def _get_roll_snapshot(ctx: RestoreContext) -> str:
     return copy if host == WORKSTATION else str(saved["path"])
 
 
-def _describe_missing_file(ctx: RestoreContext, name: str, target: Path) -> Finding:
-    """Return the finding for a snapshot that is not here, with the command that fetches it."""
-    shown = sanitize(target.name, 200)
-    for file in _find_on_hosts(ctx, name):
-        if ctx.run.roll_digest in {"", file.sha256}:
-            command = ctx.run.formatter.format_download(file.host, file.path, target)
-            ctx.show("fix", ["copy it to this workstation:", command])
-            return Finding(f"{shown} is on {file.host}, but must have a copy on this workstation")
+def _describe_missing_file(
+    ctx: RestoreContext, name: str, source: SnapshotSource | None
+) -> Finding:
+    """Return the finding for a snapshot that is not here, and show how to get or choose one."""
+    if source and (file := source.remote):
+        command = ctx.run.formatter.format_download(file.host, file.path, source.path)
+        ctx.show("fix", [f"copy it to {source.path}:", command])
+        shown = sanitize(posixpath.basename(name), 200)
+        return Finding(f"{shown} is on {file.host}, but must have a copy on this workstation")
+    ctx.show("note", _create_finder(ctx).describe_available())
     return Finding(
         f"{quote_argument(name)} is neither a file on this workstation nor a snapshot on a host",
-        hint=Fix(f"check the name, or download {shown} from your backups into this directory"),
+        hint=Fix("correct --snapshot, or download the file from your backups and give its path"),
     )
 
 
-def _find_on_hosts(ctx: RestoreContext, name: str) -> Iterator[SnapshotFile]:
-    """Yield the files with that path or name on the servers, and among the admin host's copies."""
-    files = ctx.query(SnapshotFiles)
-    base_name = posixpath.basename(name)
-    locations = []
-    for state in ctx.observation.servers:
-        default = f"{state.paths.data_dir}/server/db/snapshots"
-        directory = state.settings.snapshot_directory or default
-        locations += [(state.name, name), (state.name, f"{directory}/{base_name}")]
-    if ctx.cluster.admin_host not in ctx.attempt.off:
-        with suppress(InconclusiveError):
-            copies = (path for path in files.on_admin_host() if path.endswith(f"/{base_name}"))
-            locations += [(ctx.cluster.admin_host, path) for path in copies]
-    for host, path in dict.fromkeys(locations):
-        with suppress(InconclusiveError):
-            if is_absolute_path(path) and (file := files.file_details(host, path)):
-                yield file
+def _create_finder(ctx: RestoreContext) -> SnapshotFinder:
+    """Return the finder for the hosts that take part in the restore."""
+    return SnapshotFinder(
+        ctx.query(SnapshotFiles),
+        ctx.observation.servers,
+        ctx.run.download_directory,
+        is_admin_host_off=ctx.cluster.admin_host in ctx.attempt.off,
+    )
 
 
 def check_workstation_keeps_copies(ctx: RestoreContext) -> Iterator[Finding]:
@@ -149,7 +140,7 @@ def check_copies_match(ctx: RestoreContext) -> Iterator[Finding]:
     assert digest is not None
     name = Path(ctx.attempt.snapshot_file).name
     ctx.facts["sha256"] = {"workstation": digest.stored_sha256}
-    for file in _find_on_hosts(ctx, name):
+    for file in _create_finder(ctx).find_on_hosts(name):
         ctx.facts["sha256"][file.host] = file.sha256
         if file.sha256 != digest.stored_sha256:
             yield Finding(
@@ -205,6 +196,10 @@ def _list_known_identifiers(ctx: RestoreContext) -> set[str]:
 
 def check_losses_known(ctx: RestoreContext) -> Iterator[Finding]:
     """Show what the restore will lose, or yield an UNKNOWN finding if that cannot be listed."""
+    if ctx.run.verification.contents is None:
+        observed = "what the restore would lose cannot be listed without a readable snapshot"
+        yield Finding(observed, level=Level.UNKNOWN)
+        return
     if ctx.observation.find_api_server(ctx.attempt.uid):
         with suppress(InconclusiveError):
             losses = find_losses(ctx, ctx.contents)

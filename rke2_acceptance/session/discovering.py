@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -12,11 +13,12 @@ import pytest
 from rke2_acceptance.discovery import storage
 from rke2_acceptance.discovery.discover import (
     build_seed,
+    change_login_server,
     describe_login_agent,
     describe_login_server,
     discover_cluster,
 )
-from rke2_acceptance.discovery.hosts import AgentLoginError, ApiUnavailableError
+from rke2_acceptance.discovery.hosts import AgentLoginError, ApiUnavailableError, EtcdOnlyLoginError
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.installation import UNDISCOVERED_SUFFIX
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -138,10 +140,20 @@ def _build_undiscovered_cluster(
     checks_health = settings.selects_health(config) and settings.runs_checks(config)
     if isinstance(error, AgentLoginError) and checks_health:
         return replace(describe_login_agent(seed, reason, config.stash[CLIENT]), name=name)
-    if isinstance(error, ApiUnavailableError):
-        if earlier and earlier.node(earlier.admin_host).machine_id == error.machine_id:
+    is_restore = config.option.markexpr.strip().startswith("restore_")
+    # Except in a restore, the operator can name a server that has an API instead.
+    is_wrong_server = isinstance(error, EtcdOnlyLoginError) and not is_restore
+    if isinstance(error, ApiUnavailableError) and not is_wrong_server:
+        if known := _recall_for_login_server(config, seed, earlier, error):
             scope = "the nodes of the last discovery were checked instead"
-            return _mark_api_down(earlier, reason, scope)
+            return _mark_api_down(known, reason, scope)
+        if is_restore or config.option.write_inventory:
+            try:
+                drafted = _discover_without_api(config, seed, error)
+            except InconclusiveError as failure:
+                reason = Finding(str(failure))
+            else:
+                return _mark_api_down(drafted, reason, "they were read from etcd's data instead")
         if checks_health:
             partial = describe_login_server(seed, config.stash[CLIENT])
             scope = "only this server was checked, because the other nodes are not known"
@@ -152,6 +164,31 @@ def _build_undiscovered_cluster(
     cluster = earlier or replace(seed, name=name)
     nodes = tuple(replace(node, unreachable_reason=reason) for node in cluster.nodes)
     return replace(cluster, nodes=nodes, discovery_errors=(reason,))
+
+
+def _recall_for_login_server(
+    config: pytest.Config, seed: Cluster, earlier: Cluster | None, error: ApiUnavailableError
+) -> Cluster | None:
+    """Return the login server's last discovery, even if that was made through another server."""
+    if earlier and earlier.node(earlier.admin_host).machine_id == error.facts.machine_id:
+        return earlier
+    found = storage.recall_by_server(seed, error.facts, Path(config.option.reports))
+    return change_login_server(*found, seed, config.stash[CLIENT]) if found else None
+
+
+def _discover_without_api(
+    config: pytest.Config, seed: Cluster, error: ApiUnavailableError
+) -> Cluster:
+    """Return the cluster that etcd's data describes, with the name that discovery would give it."""
+    from rke2_acceptance.discovery.without_api import discover_without_api
+
+    name = config.option.rke2_snapshot
+    snapshot = Path(os.path.expanduser(name)) if name else None  # noqa: PTH111
+    discovery = discover_without_api(seed, error, snapshot, config.stash[CLIENT])
+    if not discovery.uid:
+        return discovery.cluster
+    reports = Path(config.option.reports)
+    return replace(discovery.cluster, name=storage.get_cluster_name(discovery, reports))
 
 
 def _mark_api_down(cluster: Cluster, reason: Finding, scope: str) -> Cluster:

@@ -116,35 +116,35 @@ def split_key(key: str) -> tuple[str, str]:
 def is_object(value: bytes) -> bool:
     """Return whether the value is a well-formed Kubernetes object with a name."""
     try:
-        if message := _get_protobuf(value):
+        if message := get_protobuf(value):
             return bool(get_bytes(message, *_NAME))
         return bool(decode(value.decode(), Object).name)
     except (ValueError, ParseError):
         return False
 
 
-def _get_protobuf(value: bytes) -> bytes:
+def get_protobuf(value: bytes) -> bytes:
     """Return the protobuf message in a stored object, or nothing if it has another encoding."""
     return value[len(_PROTOBUF_MAGIC) :] if value.startswith(_PROTOBUF_MAGIC) else b""
 
 
 def _parse_uid(value: bytes) -> str:
     """Return an object's UID."""
-    if message := _get_protobuf(value):
+    if message := get_protobuf(value):
         return get_bytes(message, *_UID).decode()
     return decode(value.decode(), Object).uid
 
 
 def _parse_kubelet_version(value: bytes) -> str:
     """Return a Node's version."""
-    if message := _get_protobuf(value):
+    if message := get_protobuf(value):
         return get_bytes(message, *_KUBELET_VERSION).decode()
     return decode(value.decode(), RegisteredNode).status.node_info.kubelet_version
 
 
 def _parse_renewal(value: bytes) -> datetime | None:
     """Return when a Lease was last renewed, if it ever was."""
-    if message := _get_protobuf(value):
+    if message := get_protobuf(value):
         seconds = get_integer(message, *_RENEWAL_SECONDS)
         return datetime.fromtimestamp(seconds, UTC) if seconds else None
     return decode(value.decode(), Lease).spec.renew_time

@@ -12,7 +12,7 @@ from rke2_acceptance.queries.results import require_success
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.components.backup.image import Progress
+    from rke2_acceptance.components.backup.image import Download, Progress
     from rke2_acceptance.components.backup.saved_token import SavedToken
     from rke2_acceptance.components.backup.verify import Verification
     from rke2_acceptance.inventory.cluster import Cluster
@@ -35,8 +35,13 @@ def verify_on_server(
         InconclusiveError: The download failed, which says nothing about the snapshot.
     """
     client = cast("BatchClient", ctx.client)
+    return verify_snapshot(prepare_download(ctx.cluster, client, host, path), token, progress)
+
+
+def prepare_download(cluster: Cluster, client: BatchClient, host: str, path: str) -> Download:
+    """Return a function that streams a host's file, and raises `InconclusiveError` if it fails."""
 
     def download(on_data: Callable[[bytes], None]) -> None:
-        require_success(client.download(build_download_request(ctx.cluster, host, path), on_data))
+        require_success(client.download(build_download_request(cluster, host, path), on_data))
 
-    return verify_snapshot(download, token, progress)
+    return download

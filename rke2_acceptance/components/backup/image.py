@@ -89,6 +89,22 @@ def open_image(source: BinaryIO | Download, stack: ExitStack, progress: Progress
     return replace(image, digest=replace(image.digest, archive_sha256=receiver.compute_sha256()))
 
 
+def open_database(download: Download, stack: ExitStack) -> Image:
+    """Return a copy of etcd's own file, which has no hash, or raise `SnapshotError`."""
+    spool = stack.enter_context(closing(EncryptedSpool()))
+
+    def append(chunk: bytes) -> None:
+        if spool.size > MAX_BYTES:
+            raise UnverifiableError(f"the database exceeds the limit of {MAX_BYTES >> 30} GiB")
+        spool.append(chunk)
+
+    download(append)
+    meta = _require_meta(spool.read_at(0, HEADER_BYTES))
+    if spool.size < meta.database_bytes:
+        raise SnapshotError("the database is truncated")
+    return Image(spool, meta, FileDigest(spool.size, ""))
+
+
 class _Receiver:
     """Hashes a file as it arrives, and refuses it as soon as it cannot be a snapshot."""
 

@@ -56,6 +56,7 @@ class Keyspace(Mapping[str, int]):
         etcd_version: The minor version of the etcd cluster, such as `3.6`.
         alarms: The names of the alarms that are set.
         encrypted_keys: The keys whose values the API server has encrypted.
+        members: The JSON document of each member.
     """
 
     def __init__(self, image: Image, progress: Progress) -> None:
@@ -63,6 +64,7 @@ class Keyspace(Mapping[str, int]):
         self.etcd_version = ""
         self.alarms: set[str] = set()
         self.encrypted_keys: set[str] = set()
+        self.members: list[bytes] = []
         self._file = image.file
         self._locations: dict[str, bytes] = {}
         missing = set(_REQUIRED_BUCKETS)
@@ -142,7 +144,10 @@ class Keyspace(Mapping[str, int]):
                 self.etcd_version = entry.value.decode().rpartition(".")[0]
             case b"meta", b"finishedCompactRev":
                 self.revision = max(self.revision, int.from_bytes(entry.value[:8]))
-            case (b"members", _) | (b"meta", b"confState") | (b"cluster", b"downgrade"):
+            case b"members", _:
+                json.loads(entry.value)
+                self.members.append(entry.value)
+            case (b"meta", b"confState") | (b"cluster", b"downgrade"):
                 json.loads(entry.value)
             case b"lease", _:
                 integers, _ = split_message(entry.value)

@@ -70,6 +70,31 @@ def get_bytes(data: bytes, *path: int) -> bytes:
     return data[span]
 
 
+def list_bytes(data: bytes, *path: int) -> list[bytes]:
+    """Return every occurrence of the repeated string or submessage at a path of field numbers."""
+    message = get_bytes(data, *path[:-1])
+    split_message(message)  # This raises if the loop below would run past the end.
+    values = []
+    position = 0
+    while position < len(message):
+        tag, position = _read_varint(message, position)
+        if tag & 7 in _FIXED_SIZES:
+            position += _FIXED_SIZES[tag & 7]
+            continue
+        length, position = _read_varint(message, position)
+        if tag & 7 == _LENGTH_DELIMITED:
+            if tag >> 3 == path[-1]:
+                values.append(message[position : position + length])
+            position += length
+    return values
+
+
+def _read_varint(data: bytes, position: int) -> tuple[int, int]:
+    """Return the number at this position, and the position after it."""
+    byte = data[position]
+    return _finish_varint(data, position + 1, byte) if byte > 0x7F else (byte, position + 1)
+
+
 def get_integer(data: bytes, *path: int) -> int:
     """Return the integer at a path of field numbers. A missing one is 0."""
     integers, _ = split_message(get_bytes(data, *path[:-1]))

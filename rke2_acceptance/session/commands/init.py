@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.inventory_note import note_inventory
 from rke2_acceptance.discovery import storage
+from rke2_acceptance.discovery.draft import build_draft
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.loader import InventoryError
 from rke2_acceptance.inventory.text import format_count
@@ -32,7 +33,10 @@ def run_init_command(config: pytest.Config) -> bool:
     path = Path(config.option.write_inventory).expanduser()
     if cluster.discovery_errors:
         print_problems(config, cluster.discovery_errors)
-        _print_line(config, f"{path} was not written.")
+        if cluster.api_was_down:
+            _write_draft(config, path)
+        else:
+            _print_line(config, f"{path} was not written.")
         return False
     live = LiveLine()
     try:
@@ -52,9 +56,38 @@ def run_init_command(config: pytest.Config) -> bool:
     if problems:
         count = format_count(len(problems), "node")
         _print_line(config, f"{count} could not be verified; see the comments in the file.")
-    target = f"{'--lab --lab-' if cluster.rehearsal else '--'}inventory={shlex.quote(str(path))}"
+    target = _format_target(cluster, path)
     _print_line(config, f"Read it, and then run: {COMMAND_NAME} health {target}")
     return not (problems or cluster.endpoint_error)
+
+
+def _write_draft(config: pytest.Config, path: Path) -> None:
+    """Write what is known about a cluster whose API is down, and say how to go on."""
+    cluster = config.stash[CLUSTER]
+    live = LiveLine()
+    try:
+        draft = build_draft(cluster, get_shared_client(config, live))
+        storage.create_inventory_file(draft.render(), path)
+    except (InventoryError, OSError) as error:
+        lines = [*str(error).splitlines(), f"{path} was not written."]
+    else:
+        target = _format_target(cluster, path)
+        lines = [
+            f"Wrote {path} as a draft, which may lack parts that only the API shows:",
+            *draft.describe(path),
+            "Make sure that these are your nodes, and that none is missing.",
+            f"To find out why the API is down, run: {COMMAND_NAME} health {target}",
+            f"To restore a snapshot, run: {COMMAND_NAME} restore before {target}",
+        ]
+    finally:
+        live.clear()
+    for line in lines:
+        _print_line(config, line)
+
+
+def _format_target(cluster: Cluster, path: Path) -> str:
+    """Return the options with which a command uses the new inventory."""
+    return f"{'--lab --lab-' if cluster.rehearsal else '--'}inventory={shlex.quote(str(path))}"
 
 
 def _describe(cluster: Cluster) -> str:

@@ -6,13 +6,17 @@ from typing import Any, Final
 
 RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "--snapshot": {"metavar": "FILE", "help": "the snapshot to restore, or its name on a server"},
-    "--server": {"metavar": "NODE", "help": "the server to restore on"},
+    "--server": {"metavar": "NODE", "help": "the server to restore on (default: that of --ssh)"},
     "--rollback": {
         "action": "store_true",
         "default": None,
         "help": "also go back to the snapshot's version; by default, undo the latest upgrade",
     },
     "--installer": {"metavar": "FILE", "help": "the script that installs RKE2 in a rollback"},
+    "--artifacts": {
+        "metavar": "DIR",
+        "help": "with --rollback: the old release's files, for an air gap",
+    },
     "--save-to": {
         "metavar": "DIR",
         "help": "where to save the present state (default: by the snapshot)",
@@ -38,10 +42,10 @@ RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
 OPTIONS_BY_STEP: Final = {
     "before": (
         *("--snapshot", "--token-file", "--server", "--rollback", "--to", "--installer"),
-        *("--save-to", "--accept", "--off", "--replace"),
+        *("--artifacts", "--save-to", "--accept", "--off", "--back", "--destroyed", "--replace"),
     ),
     "next": ("--accept", "--off", "--back", "--destroyed", "--no-wait"),
     "status": (),
     "after": ("--accept", "--off", "--destroyed", "--no-wait"),
-    "abandon": ("--off", "--back", "--destroyed", "--installer"),
+    "abandon": ("--accept", "--off", "--back", "--destroyed", "--installer", "--no-wait"),
 }

@@ -6,31 +6,37 @@ import shlex
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from rke2_acceptance.applylog.restore import ACCEPTED, COMMANDS
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.discovery.storage import verify_nodes
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.schema.writer import render_inventory
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.restore.attempt import Attempt, Workspace
-from rke2_acceptance.restore.commands import CommandFormatter
 from rke2_acceptance.restore.context import RestoreContext, RestoreRequest, RestoreRun
 from rke2_acceptance.session import marks, target
 from rke2_acceptance.session.outcomes import NotRunError
+from rke2_acceptance.session.output.sanitize import sanitize_output
+from rke2_acceptance.session.restore.guidance import require_ready_to_begin
 from rke2_acceptance.session.restore.procedure import STEPS
 from rke2_acceptance.session.restore.request import parse_request
+from rke2_acceptance.session.restore.target import (
+    StoredDraft,
+    create_formatter,
+    get_download_directory,
+    get_workspace,
+    list_target_options,
+    store_draft,
+    write_inventory,
+)
 from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, RUN, SELECTED_ITEMS
-from rke2_acceptance.transport.ssh.export import format_ssh_config
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -41,6 +47,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _REQUEST: Final = pytest.StashKey[RestoreRequest]()
+_DRAFT: Final = pytest.StashKey[StoredDraft]()
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -76,7 +83,7 @@ def _prepare_step(session: pytest.Session) -> None:
     items = {getattr(item, "function", None): item for item in session.items}
     if step not in STEPS or items.keys() != {entry.test for entry in STEPS[step].list_gates()}:
         raise pytest.UsageError("a step of a restore runs alone and as a whole: `-m restore_next`")
-    workspace = _get_workspace(config)
+    workspace = get_workspace(config)
     _require_known_nodes(cluster, workspace)
     config.stash[_REQUEST] = parse_request(config, step, cluster)
     if config.option.plan:
@@ -97,29 +104,29 @@ def _prepare_step(session: pytest.Session) -> None:
         snapshot=config.stash[_REQUEST].snapshot if step == "before" else None,
         is_new=step == "before" and (attempt.is_over or not attempt.id),
     )
-
-
-def _get_workspace(config: pytest.Config) -> Workspace:
-    """Return the directory of the cluster's restore."""
-    return Workspace(Path(config.option.reports, config.stash[CLUSTER].name, "restore").absolute())
+    if cluster.discovered and not config.option.lab:
+        config.stash[_DRAFT] = store_draft(config)
+    require_ready_to_begin(config, config.stash[_REQUEST], config.stash.get(_DRAFT, None))
 
 
 def _require_known_nodes(cluster: Cluster, workspace: Workspace) -> None:
     """Refuse a cluster whose discovery failed, and offer the nodes of an earlier one."""
     if not cluster.is_undiscovered:
         return
-    advice = "Name its nodes in an inventory, and use --inventory=FILE."
+    reason = Finding(cluster.discovery_errors[0])
+    lines = [
+        f"the cluster could not be discovered: {reason.headline}",
+        *reason.details,
+        reason.hint,
+    ]
+    lines.append("Pass --ssh a server that is still up, or name the nodes with --inventory=FILE.")
     if cluster.source.is_file():
         nodes = tuple(replace(node, unreachable_reason=None) for node in cluster.nodes)
-        path = _write_inventory(replace(cluster, nodes=nodes), workspace)
-        advice = f"To use the nodes of the last discovery, replace --ssh with --inventory={path}"
-    reason = Finding(cluster.discovery_errors[0]).headline
-    raise pytest.UsageError(f"the cluster could not be discovered: {reason}\n{advice}")
-
-
-def _write_inventory(cluster: Cluster, workspace: Workspace) -> Path:
-    """Store a discovered cluster, because discovery needs the API that the restore stops."""
-    return workspace.write("inventory.yaml", render_inventory(replace(cluster, limits=Limits())))
+        text = render_inventory(replace(cluster, nodes=nodes, limits=Limits()))
+        path = write_inventory(text, workspace)
+        option = shlex.quote(f"--inventory={path}")
+        lines.append(f"To use the nodes of the last discovery, replace --ssh with {option}")
+    raise pytest.UsageError(sanitize_output("\n".join(filter(None, lines))))
 
 
 def _is_passed_or_accepted(run: Run, key: str) -> bool:
@@ -138,46 +145,32 @@ def _admit(config: pytest.Config, task: Task) -> None:
             raise NotRunError(Verdict.BLOCKED, reason)
 
 
-def _list_target_options(config: pytest.Config, run: Run) -> list[str]:
-    """Return the options with which the later steps name this cluster."""
-    options = parse_target_options(run.command)
-    if config.option.lab:
-        return [*options, *(f"--scenario={name}" for name in config.option.scenario)]
-    if run.cluster.discovered and config.stash[_REQUEST].step == "before":
-        path = _write_inventory(verify_nodes(run.cluster, run.client)[0], _get_workspace(config))
-        kept = [
-            word for word in options if not word.startswith(("--ssh=", "--sudo-password-hosts"))
-        ]
-        return [f"--inventory={path}", *kept]
-    return options
-
-
 @pytest.fixture(scope="session")
 def restore_run(pytestconfig: pytest.Config, run: Run) -> RestoreRun:
     """Provide what the gates of the step share."""
     option = pytestconfig.option
-    workspace = _get_workspace(pytestconfig)
-    hosts = [run.cluster.admin_host, *(node.name for node in run.cluster.nodes)]
-    formatter = CommandFormatter(
-        run.cluster,
-        workspace,
-        partial(format_ssh_config, run.client.bastion, hosts),
-        has_sudo_password=bool(option.ask_sudo_password or option.sudo_password_file),
-    )
     if option.lab and pytestconfig.stash[_REQUEST].step in {"next", "abandon"}:
         run.add_note("in a rehearsal, the lab runs the printed commands for you")
-    options = _list_target_options(pytestconfig, run)
+    stored = pytestconfig.stash.get(_DRAFT, None)
+    # The inventory allows sudo on a wiped server, so the operator has to choose it knowingly.
+    inventory = stored.path if stored and not stored.draft.wiped else None
+    options = list_target_options(pytestconfig, inventory)
+    if stored and stored.draft.wiped:
+        run.add_note(
+            f"{', '.join(stored.draft.wiped)} seems to be wiped, and cannot be identified. If its "
+            f"address in {stored.path} is right, use that file as --inventory in place of --ssh."
+        )
     return RestoreRun(
         request=pytestconfig.stash[_REQUEST],
-        workspace=workspace,
+        workspace=get_workspace(pytestconfig),
         client=run.client,
-        formatter=formatter,
+        formatter=create_formatter(pytestconfig, run.client),
         operator=run.operator,
         run_id=run.ledger.run,
         read_log=run.ledger.read,
         write_log=run.write_log,
         format_command=lambda step: shlex.join([COMMAND_NAME, "restore", step, *options]),
-        download_directory=workspace.path if option.lab else Path.cwd(),
+        download_directory=get_download_directory(pytestconfig),
         progress=run.live.show_share,
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,6 +12,7 @@ import pytest
 from rke2_acceptance.inventory.names import expand_host_name
 from rke2_acceptance.inventory.text import quote_argument, suggest_names
 from rke2_acceptance.restore.context import RestoreRequest
+from rke2_acceptance.restore.risks import RISKS_BY_STEP, RISKS_OF_ONE_NODE
 from rke2_acceptance.rolls.version import Rke2Version
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
 from rke2_acceptance.session.changes.drills import parse_window_seconds
@@ -21,22 +23,18 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 _STATEMENTS: Final = ("--accept", "--off", "--destroyed", "--replace")
-# These can be accepted although they are not gates of the step.
-_RISKS_BY_STEP: Final = {
-    "before": ("volumes",),
-    "next": ("quorum", "volumes", "unsaved", "normal-start"),
-}
 
 
 def parse_request(config: pytest.Config, step: str, cluster: Cluster) -> RestoreRequest:
     """Return the options of the step, or raise `UsageError`."""
-    given = _read_options(config, step)
+    given = read_options(config, step)
+    if config.option.authorize == "NAME":
+        raise pytest.UsageError("--authorize: replace NAME with the person who decides")
     if not cluster.etcd_nodes:
         raise pytest.UsageError("this cluster has no etcd, so restore its external datastore")
     accepted, off, destroyed, replaced = (
         _parse_statements(name, given.get(name, [])) for name in _STATEMENTS
     )
-    _require_acceptable(step, accepted)
     request = RestoreRequest(
         step,
         snapshot=given.get("--snapshot", ""),
@@ -45,22 +43,26 @@ def parse_request(config: pytest.Config, step: str, cluster: Cluster) -> Restore
         is_rollback="--rollback" in given,
         version=given.get("--to", ""),
         installer=_parse_path(given.get("--installer")),
+        artifacts=_parse_path(given.get("--artifacts")),
         save_directory=_parse_path(given.get("--save-to")),
         authorized_by=config.option.authorize or "",
         window=parse_window_seconds(config.option.window) if config.option.window else 0.0,
         may_wait="--no-wait" not in given,
-        accepted=accepted,
+        accepted={_parse_risk(step, name, cluster): reason for name, reason in accepted.items()},
         off={_find_node(cluster, name): reason for name, reason in off.items()},
         back=tuple(_find_node(cluster, name) for name in given.get("--back", ())),
         destroyed={_find_node(cluster, name): reason for name, reason in destroyed.items()},
         replaced=replaced,
     )
+    for name in set(request.back) & {*request.off, *request.destroyed}:
+        raise pytest.UsageError(f"{name} cannot be both --back and --off or --destroyed")
     if step == "before" and not config.option.plan:
-        _require_complete(request, cluster)
+        _require_consistent(request)
+        return replace(request, server=_choose_server(request, cluster))
     return request
 
 
-def _read_options(config: pytest.Config, step: str) -> dict[str, Any]:
+def read_options(config: pytest.Config, step: str) -> dict[str, Any]:
     """Return the value of each option that was given, by its short name."""
     names = dict.fromkeys(name for options in OPTIONS_BY_STEP.values() for name in options)
     values = {name: config.getoption(f"--rke2-{name.removeprefix('--')}") for name in names}
@@ -87,15 +89,19 @@ def _parse_statements(option: str, values: list[str]) -> dict[str, str]:
     return statements
 
 
-def _require_acceptable(step: str, accepted: dict[str, str]) -> None:
-    """Raise `UsageError` for a name that this step cannot accept."""
+def _parse_risk(step: str, text: str, cluster: Cluster) -> str:
+    """Return `RISK` or `RISK FULL-NODE-NAME`, or raise `UsageError` if it cannot be accepted."""
     gate_ids = (entry.gate.id for entry in STEPS[step].list_gates() if entry.acceptable)
-    choices = [*(gate_id.rpartition(".")[2] for gate_id in gate_ids), *_RISKS_BY_STEP.get(step, ())]
-    for name in accepted.keys() - set(choices):
+    choices = [*(gate_id.rpartition(".")[2] for gate_id in gate_ids), *RISKS_BY_STEP.get(step, ())]
+    risk, _, node = text.partition(" ")
+    if risk not in choices:
         raise pytest.UsageError(
-            f"--accept: restore {step} cannot accept {quote_argument(name)}. "
-            f"It can accept {', '.join(choices)}."
+            f"--accept: restore {step} cannot accept {quote_argument(text)}. "
+            f"It can accept {', '.join(dict.fromkeys(choices))}."
         )
+    if node and risk not in RISKS_OF_ONE_NODE:
+        raise pytest.UsageError(f"--accept: {risk} is about the whole cluster, so name no node")
+    return f"{risk} {_find_node(cluster, node.strip())}" if node else risk
 
 
 def _find_node(cluster: Cluster, name: str) -> str:
@@ -112,21 +118,23 @@ def _parse_path(value: str | None) -> Path | None:
     return Path(os.path.expanduser(value)).absolute() if value else None  # noqa: PTH111
 
 
-def _require_complete(request: RestoreRequest, cluster: Cluster) -> None:
-    """Raise `UsageError` unless `before` knows what to restore, where, and with which token."""
-    servers = [node.name for node in cluster.etcd_nodes if node.name not in request.off]
-    if not (request.snapshot or request.is_rollback):
-        raise pytest.UsageError(
-            "name the snapshot with --snapshot=FILE. The newest one may already have the damage."
-        )
-    if request.server not in servers:
-        raise pytest.UsageError(
-            f"--server must name the server to restore on: {', '.join(servers)}"
-        )
-    if request.token_file is None:
-        raise pytest.UsageError("name the token of the snapshot's time with --token-file=PATH")
+def _choose_server(request: RestoreRequest, cluster: Cluster) -> str:
+    """Return the named server, or else that of `--ssh` or the only one, or "" if there is none."""
+    absent = {*request.off, *request.destroyed}
+    servers = [node.name for node in cluster.etcd_nodes if node.name not in absent]
+    if request.server:
+        return request.server if request.server in servers else ""
+    if cluster.discovered and cluster.admin_host in servers:
+        return cluster.admin_host
+    return servers[0] if len(servers) == 1 else ""
+
+
+def _require_consistent(request: RestoreRequest) -> None:
+    """Raise `UsageError` if the options of a rollback are invalid, or are given without one."""
     if (request.version or request.installer) and not request.is_rollback:
         raise pytest.UsageError("--to and --installer need --rollback")
+    if request.artifacts and not request.is_rollback:
+        raise pytest.UsageError("--artifacts needs --rollback")
     if request.version:
         try:
             Rke2Version.parse(request.version)

@@ -68,6 +68,7 @@ class _IdentityGuard:
 
     Attributes:
         refusal: Why the host is not the node, once that is known.
+        has_no_ca: Whether the host has shown the right machine ID, but has no file with a CA.
     """
 
     def __init__(
@@ -79,6 +80,7 @@ class _IdentityGuard:
     ) -> None:
         """Guard the node. `readings` has the machine ID of each connection that has shown one."""
         self.refusal: TransportError | None = None
+        self.has_no_ca = False
         self._cluster, self._node, self._get_cluster_ca = cluster, node, get_cluster_ca
         self._lock = threading.Lock()
         self._readings = readings
@@ -149,6 +151,7 @@ class _IdentityGuard:
             except InconclusiveError as error:
                 self.refusal = TransportError(Finding(str(error)))
                 raise self.refusal.copy() from None
+            self.has_no_ca = messages.endswith("No such file or directory")
             problem = "it trusts the CA of another cluster"
             if messages:
                 problem = f"its CA cannot be read: {to_printable_line(messages)}"
@@ -219,6 +222,11 @@ class HostRunner:
         if not self.routes:
             self._raise_failure()
         return self.routes[0]
+
+    @property
+    def has_no_ca(self) -> bool:
+        """Return whether the host was not identified only because RKE2's data is gone."""
+        return self._guard is not None and self._guard.has_no_ca
 
     @property
     def connector(self) -> HostConnector:

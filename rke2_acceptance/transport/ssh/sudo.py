@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.inventory.preamble import COMMAND_PREAMBLE, SUDO_CHECK, SUDO_WITH_PROMPT
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.queries.results import is_sudo_password_required, require_executed
@@ -127,7 +128,7 @@ class SudoPassword:
 
         Args:
             password: The password, without a line end.
-            confirmed_hosts: The names of the discovered nodes that may receive it.
+            confirmed_hosts: The names of the only nodes, besides that of `--ssh`, that may receive it.
             confirm: Asks the operator whether further discovered nodes may receive it.
             on_refusal: Called with the name of a host that has refused it.
             retry_advice: What the operator should do after a refusal.
@@ -150,6 +151,10 @@ class SudoPassword:
         nodes = [node for node in _list_other_nodes(cluster) if node.name not in self._is_confirmed]
         if nodes:
             self._is_confirmed |= dict.fromkeys((node.name for node in nodes), self._confirm(nodes))
+
+    def list_permitted_nodes(self, cluster: Cluster) -> list[str]:
+        """Return the names of the nodes that may receive the password."""
+        return [node.name for node in cluster.nodes if self._may_receive(cluster, node.name)]
 
     def disable(self, observed: str, *details: str) -> TransportError:
         """Stop sending the password to any host, and return the error that says why."""
@@ -262,7 +267,8 @@ class SudoPassword:
 
     def _may_receive(self, cluster: Cluster, host: str) -> bool:
         """Return whether the operator has named or confirmed the host."""
-        is_named = not cluster.discovered or host == cluster.admin_host
+        # A list also restricts an inventory, because a restore writes one from its discovery.
+        is_named = host == cluster.admin_host if cluster.discovered else not self._is_confirmed
         return is_named or self._is_confirmed.get(host, False)
 
     def require_confirmed(self, cluster: Cluster, host: str) -> None:
@@ -272,11 +278,13 @@ class SudoPassword:
         observed = f"sudo requires a password on {host}, which you have not confirmed"
         cause = "discovered nodes get the sudo password only if you confirm them"
         others = ",".join(node.name for node in _list_other_nodes(cluster))
+        alternative = "use an inventory or " if cluster.discovered else ""
         hint = Fix(
-            "if all of these nodes may receive the password, use an inventory or add "
+            f"if all of these nodes may receive the password, {alternative}add "
             f"--sudo-password-hosts={shlex.quote(others)}"
         )
-        raise TransportError(observed, where=host, hint=hint, cause=cause)
+        code = FindingCode.SUDO_UNCONFIRMED
+        raise TransportError(observed, where=host, hint=hint, cause=cause, code=code)
 
 
 def _list_other_nodes(cluster: Cluster) -> list[Node]:
@@ -284,7 +292,8 @@ def _list_other_nodes(cluster: Cluster) -> list[Node]:
     return [
         node
         for node in cluster.nodes
-        if node.name != cluster.admin_host and node.login.sudo and not node.unreachable_reason
+        if node.login.sudo and not node.unreachable_reason
+        if node.name != cluster.admin_host or not cluster.discovered
     ]
 
 

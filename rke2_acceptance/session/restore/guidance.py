@@ -1,0 +1,273 @@
+"""Explains why a step of a restore cannot begin yet, and prints every command that it lacks.
+
+During an outage each further call costs minutes, so one message covers all that is missing.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import quote_argument
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import split_into_findings
+from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.restore.attempt import Attempt
+from rke2_acceptance.restore.observation import RestoreObserver
+from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource, list_numbered_paths
+from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.output.sanitize import sanitize_output_line
+from rke2_acceptance.session.restore import target
+from rke2_acceptance.session.restore.request import read_options
+from rke2_acceptance.session.shared_client import get_shared_client
+from rke2_acceptance.session.state import CLUSTER
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from rke2_acceptance.restore.context import RestoreRequest
+    from rke2_acceptance.restore.state import NodeState
+    from rke2_acceptance.session.restore.target import StoredDraft
+    from rke2_acceptance.transport.remote_client import RemoteClient
+
+_PLACEHOLDERS: Final = {
+    "SNAPSHOT": "the snapshot's name or path",
+    "NODE": "the server",
+    "PATH": "the token's file",
+    "REASON": "your own reason",
+    "NAME": "the person who decides",
+}
+
+
+def require_ready_to_begin(
+    config: pytest.Config, request: RestoreRequest, stored: StoredDraft | None
+) -> None:
+    """Raise `UsageError` if an option is missing, or if the operator must confirm a draft."""
+    has_snapshot = request.snapshot or request.is_rollback
+    is_complete = request.step != "before" or all(
+        [has_snapshot, request.server, request.token_file]
+    )
+    if is_complete and not (stored and _needs_confirmation(request, stored)):
+        return
+    live = LiveLine()
+    try:
+        message = _Guidance(config, request, get_shared_client(config, live)).format(stored)
+    finally:
+        live.clear()
+    raise pytest.UsageError(message)
+
+
+def _needs_confirmation(request: RestoreRequest, stored: StoredDraft) -> bool:
+    """Return whether the step may use the nodes only once the operator names their inventory."""
+    draft = stored.draft
+    if request.step != "before":
+        return request.step != "status" and bool(draft.wiped)
+    # Only a cluster that the API has listed, now or in an earlier run, has a stored inventory.
+    is_from_etcd = not draft.cluster.sha256
+    return is_from_etcd or bool(draft.wiped or draft.unidentified)
+
+
+class _Guidance:
+    """Collects the explanations, the commands that fetch files, and the step's own options."""
+
+    def __init__(
+        self, config: pytest.Config, request: RestoreRequest, client: RemoteClient
+    ) -> None:
+        self._config = config
+        self._request = request
+        self._client = client
+        self._cluster = config.stash[CLUSTER]
+        self._lookup_client = PathLookupClient(self._cluster, client)
+        self._observation = RestoreObserver(self._cluster, self._lookup_client).observe(Attempt())
+        self._options = read_options(config, request.step)
+        self._lines = [f"restore {request.step} cannot begin yet. Nothing was changed."]
+        self._commands: list[str] = []
+        servers = self._observation.servers
+        self._open = next((state.record for state in servers if state.has_open_attempt), None)
+
+    def format(self, stored: StoredDraft | None) -> str:
+        """Return the whole message."""
+        target_options = target.list_target_options(self._config, None)
+        if stored:
+            target_options = self._explain_draft(stored)
+        if self._request.step == "before":
+            self._complete_server()
+            self._complete_snapshot()
+            self._complete_token()
+            if not self._open:
+                self._complete_statements()
+        words = [COMMAND_NAME, "restore", self._request.step, *map(shlex.quote, target_options)]
+        words += self._format_options()
+        replacements = [
+            f"{name} with {meaning}"
+            for name, meaning in _PLACEHOLDERS.items()
+            if any(word.endswith((f"={name}", f': {name}"')) for word in words)
+        ]
+        if replacements:
+            self._explain(f"In the last command, replace {', and '.join(replacements)}.")
+        self._explain("Run on this workstation:", *self._commands, " ".join(words))
+        return "\n".join(map(sanitize_output_line, self._lines))
+
+    def _explain(self, paragraph: str, *rows: str) -> None:
+        """Add a paragraph, and indented rows that are not wrapped."""
+        self._lines += ["", *wrap_text("", paragraph), *(f"  {row}" for row in rows)]
+
+    def _explain_draft(self, stored: StoredDraft) -> list[str]:
+        """List the nodes, and return the options with which the next command names them."""
+        draft = stored.draft
+        reason = "The API is down, so an" if self._cluster.api_was_down else "An"
+        self._explain(f"{reason} inventory was drafted:", str(stored.path))
+        self._lines += draft.describe(stored.path)
+        # Such nodes can still be verified, which only discovery does for a wiped server.
+        options = target.list_target_options(self._config, None)
+        if host_keys := self._client.bastion.describe_unknown_host_keys():
+            self._explain(*host_keys)
+        if unconfirmed := draft.list_failing(FindingCode.SUDO_UNCONFIRMED):
+            self._explain("The last command sends your sudo password to the nodes that it names.")
+            options.append(f"--sudo-password-hosts={','.join(unconfirmed)}")
+        if host_keys or unconfirmed:
+            return options
+        self._explain(
+            "Make sure that these are your nodes, and add any that is missing. By using the "
+            "inventory, you allow sudo on them."
+        )
+        return target.list_target_options(self._config, stored.path)
+
+    def _complete_server(self) -> None:
+        """Name the server of an open restore, or else the default one, or ask for one."""
+        if self._open and not self._request.replaced:
+            self._explain(
+                f"The restore {self._open.id} is open, and the last command takes it over."
+            )
+            self._options["--server"] = self._open.server
+            if self._open.version:
+                self._options.setdefault("--rollback", True)
+                self._options.setdefault("--to", self._open.version)
+        elif self._request.server:
+            self._options["--server"] = self._request.server
+        else:
+            names = [node.name for node in self._cluster.etcd_nodes]
+            answering = [name for name in names if name in self._observation.nodes]
+            choices = ", ".join(answering or names)
+            self._explain(f"--server must name the server to restore on: {choices}")
+            self._options["--server"] = "NODE"
+
+    def _complete_snapshot(self) -> None:
+        """Fetch the named snapshot if only a host has it, or else list the snapshots."""
+        name = self._request.snapshot
+        finder = SnapshotFinder(
+            SnapshotFiles(self._cluster, self._lookup_client),
+            self._observation.servers,
+            target.get_download_directory(self._config),
+        )
+        source = finder.locate(name) if name else self._locate_uploaded_snapshot(finder)
+        if source and (file := source.remote):
+            self._fetch(
+                "The snapshot is not on this workstation.", file.host, file.path, source.path
+            )
+        if source:
+            self._options["--snapshot"] = str(source.path)
+        elif name or not self._request.is_rollback:
+            problem = f"No snapshot {quote_argument(name)} was found" if name else ""
+            heading, *rows = finder.describe_available()
+            self._explain(f"{problem or '--snapshot is missing'}. {heading}", *rows)
+            self._options["--snapshot"] = "SNAPSHOT"
+
+    def _locate_uploaded_snapshot(self, finder: SnapshotFinder) -> SnapshotSource | None:
+        """Return the snapshot of the restore that is being taken over, if its server has it."""
+        record = self._open
+        if not record or self._request.replaced or record.server not in self._observation.nodes:
+            return None
+        data_dir = self._observation.nodes[record.server].paths.data_dir
+        return finder.locate(f"{data_dir}/server/restore-{record.id}/snapshot", record.digest)
+
+    def _complete_token(self) -> None:
+        """Fetch a server's token if none was named."""
+        if given := self._options.get("--token-file"):
+            if not target.can_be_read_again(given):
+                self._options["--token-file"] = "PATH"
+            return
+        if self._request.token_file:
+            return
+        problem = "--token-file is missing. It names the server token of the snapshot's time."
+        server = self._find_server_with_token()
+        if server is None:
+            self._explain(f"{problem} No server that has answered has one, so use your saved copy.")
+            self._options["--token-file"] = "PATH"
+            return
+        paths = list_numbered_paths(target.get_download_directory(self._config) / "server-token")
+        path = next(path for path in paths if not os.path.lexists(path))
+        problem += " A server's own token will do, unless it was rotated since."
+        self._fetch(problem, server.name, f"{server.paths.data_dir}/server/token", path)
+        self._options["--token-file"] = str(path)
+
+    def _find_server_with_token(self) -> NodeState | None:
+        """Return a server that has a token, preferably one that still has its database."""
+        servers = [state for state in self._observation.servers if state.settings.stored_token]
+        return max(servers, key=lambda state: state.has_database, default=None)
+
+    def _fetch(self, problem: str, host: str, path: str, destination: Path) -> None:
+        """Add the command that copies a file from a host, and say where the copy will be."""
+        formatter = target.create_formatter(self._config, self._client)
+        self._commands.append(formatter.format_download(host, path, destination))
+        self._explain(f"{problem} A command below copies it from {host} to:", str(destination))
+
+    def _complete_statements(self) -> None:
+        """Add what the gates are certain to ask for. The operator must still give each reason."""
+        request = self._request
+        declared = {*request.off, *request.destroyed, *request.back}
+        nodes = self._cluster.nodes if request.is_rollback else self._cluster.control_planes
+        silent = [
+            node.name
+            for node in nodes
+            if node.name not in declared
+            and (reason := self._observation.unreachable.get(node.name))
+            and split_into_findings(reason)[0].code == FindingCode.SSH_UNREACHABLE
+        ]
+        if not self._observation.servers:
+            return  # The fault is more likely on the way to the cluster.
+        if silent:
+            self._explain(
+                f"No answer came from {', '.join(silent)}. With --off, you state that a node is "
+                "powered off and cannot start by itself. Being unreachable is not enough."
+            )
+            self._add_statements("--off", silent)
+        risks = [name for name in ("quorum", "loss") if name not in request.accepted]
+        if risks and not any(state.is_api_ready for state in self._observation.servers):
+            self._explain(
+                "No API server is ready. If you can bring a majority of the servers back, do that "
+                "instead. With --accept, you accept losing every write since the snapshot."
+            )
+            self._add_statements("--accept", risks)
+
+    def _add_statements(self, option: str, names: list[str]) -> None:
+        """Add an option with a placeholder for the reason, once for each name."""
+        added = [f"{name}: REASON" for name in names]
+        self._options[option] = [*self._options.get(option, ()), *added]
+
+    def _format_options(self) -> list[str]:
+        """Return the step's own options as words for a shell."""
+        option = self._config.option
+        needs_name = self._request.step == "before"
+        options = self._options | {
+            "--window": option.window,
+            "--operator": option.operator,
+            "--authorize": option.authorize or ("NAME" if needs_name else None),
+        }
+        words = []
+        for name, given in options.items():
+            for value in filter(None, given if isinstance(given, list) else [given]):
+                words.append(name if value is True else f"{name}={_quote(value)}")  # noqa: PERF401
+        return words
+
+
+def _quote(value: str) -> str:
+    """Quote a value for a shell. Double quotes leave room for an apostrophe in a reason."""
+    return f'"{value}"' if re.fullmatch(r"[\w.-]+: REASON", value) else shlex.quote(value)

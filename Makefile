@@ -62,7 +62,10 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'checks between the nodes of a roll' $(python) -m machines acceptance --fault roll-checks
 	@.ci/step 'the upgrade playbook on real pods' $(python) -m machines acceptance --fault pod-upgrade
 	@.ci/step 'the real upgrade controller' $(python) -m machines acceptance --fault controller
-	@.ci/step 'the runbook under every fault, and a restore' $(python) -m machines acceptance --fault all-faults --fault restore
+	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
+	@.ci/step 'a restore that a colleague takes over' $(python) -m machines acceptance --fault restore-takeover
+	@.ci/step 'an abandoned and a replaced restore' $(python) -m machines acceptance --fault restore-replace
+	@.ci/step 'the rollback of an upgrade' $(python) -m machines acceptance --fault rollback
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 
 bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes

@@ -25,7 +25,6 @@ from machines import (
     lab,
     outage_probe,
     planted_secrets,
-    restore,
     ssh_discovery,
     suite,
     testinfra_comparison,
@@ -131,8 +130,6 @@ class AcceptanceRun:
             ssh_discovery.verify_discovery(self.folder / Stage.SSH, self.counter.step)
         if Stage.HEALTH in selected:
             health_faults.verify_health_faults(self.folder, self.counter.step)
-        if Stage.RESTORE in selected:
-            restore.verify_restore(self.folder / Stage.RESTORE, self.counter.step)
         if Stage.UPGRADE in selected:
             upgrade.verify_upgrade(self.folder / Stage.UPGRADE, self.counter.step)
         self._verify_no_secret_leaked()

@@ -101,7 +101,8 @@ class Container:
         """Start the machine, and a loop that starts it again whenever it reboots."""
         for name in ("upper", "work", "root"):
             (self.folder / name).mkdir(parents=True, exist_ok=True)
-        self.write_file("/etc/machine-id", f"{uuid.uuid4().hex}\n", mode=0o444)
+        if not (self.upper_dir / "etc/machine-id").exists():
+            self.write_file("/etc/machine-id", f"{uuid.uuid4().hex}\n", mode=0o444)
         cgroups.create_cgroups(self.machine.name)
         with (self.folder / "console.log").open("ab") as console:
             subprocess.Popen(
@@ -116,6 +117,10 @@ class Container:
                 start_new_session=True,
                 cwd="/",
             )
+
+    def power_off(self) -> None:
+        """Kill every process of the machine without a shutdown. `start` boots it again."""
+        cgroups.kill_processes(self.machine.name)
 
     def _build_start_script(self, layers: Layers) -> str:
         """Return the shell script that boots this machine with systemd-nspawn."""

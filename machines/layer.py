@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import hashlib
 import os
 import platform
@@ -86,11 +87,15 @@ def install_guest(root: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(GUEST_SOURCE_DIR / "files" / name, path)
         path.chmod(mode)
+    # The installer copies this over whichever killall the machine has.
+    link_program(root / "usr/local/bin/rke2-killall.sh", root / LIBRARY_DIR / "rke2-killall.sh")
     shutil.copytree(
         GUEST_SOURCE_DIR,
         root / LIBRARY_DIR / "guest",
         ignore=shutil.ignore_patterns("files", "__pycache__"),
     )
+    # The stand-ins write no bytecode, so each call of `rke2` or `crictl` would compile them again.
+    compileall.compile_dir(root / LIBRARY_DIR / "guest", quiet=1)
     wants_link = root / "etc/systemd/system/multi-user.target.wants/machine-network.service"
     wants_link.parent.mkdir(parents=True)
     wants_link.symlink_to("/etc/systemd/system/machine-network.service")

@@ -26,7 +26,10 @@ class Stage(StrEnum):
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
         UPGRADE: The manual's upgrade playbook, run by Ansible.
-        RESTORE: A gated restore after the loss of a namespace and of two servers' data.
+        RESTORE: On real pods, a restore from one SSH login, with one server off and one wiped.
+        RESTORE_TAKEOVER: On real pods, a restore on difficult hosts, which a colleague takes over.
+        RESTORE_REPLACE: On real pods, an abandoned restore, and a reboot during a reset.
+        ROLLBACK: On real pods, the rollback of an upgrade from staged artifacts.
         PODS: On real pods, the overlay, a healthy cluster and two faults of POD_CAUSES.
         POD_HEALTH: On real pods, the health command with five broken workloads.
         POD_NETWORK: On real pods, the network command under real faults.
@@ -50,6 +53,9 @@ class Stage(StrEnum):
     SSH = "ssh"
     UPGRADE = "upgrade"
     RESTORE = "restore"
+    RESTORE_TAKEOVER = "restore-takeover"
+    RESTORE_REPLACE = "restore-replace"
+    ROLLBACK = "rollback"
     PODS = "pods"
     POD_HEALTH = "pod-health"
     POD_NETWORK = "pod-network"
@@ -69,7 +75,6 @@ STANDALONE_STAGES: Final = frozenset(
         Stage.HEALTH,
         Stage.SSH,
         Stage.UPGRADE,
-        Stage.RESTORE,
     }
 )
 """The stages that do not need the runbook's gates to have run before."""

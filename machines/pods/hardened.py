@@ -70,7 +70,7 @@ def verify_hardened_hosts(directory: Path, step: Step) -> None:
         expected = operator.run_health("ordinary")
     if expected is None:
         return
-    with _harden_nodes(operator.password), _sample_command_lines() as command_lines:
+    with harden_nodes(operator.password), _sample_command_lines() as command_lines:
         with step("hardened: a wrong password is tried once in two runs"):
             _verify_wrong_password(operator)
         dirs.write_private_file(operator.password_file, operator.password + "\n")
@@ -105,7 +105,7 @@ def _create_operator(directory: Path) -> _Operator:
 
 
 @contextmanager
-def _harden_nodes(password: str) -> Iterator[None]:
+def harden_nodes(password: str) -> Iterator[None]:
     """Forbid forwarding on all nodes and require the password on four, during the block."""
     try:
         for node in map(Container, topology.NODES):

@@ -21,6 +21,15 @@ BUSYBOX_IMAGE: Final = "busybox:1.36"
 """The name under which the suite expects busybox. The program is Debian's static build."""
 _VERSIONS: Final = (topology.POD_LAB_VERSION, topology.POD_LAB_UPGRADE_VERSION)
 _SOURCE_DIR: Final = Path(__file__).parent
+_RUNTIME_DIR: Final = Path(
+    f"var/lib/rancher/rke2/data/{topology.POD_LAB_VERSION.replace('+', '-')}-0123456789ab/bin"
+)
+_RUNTIME_PROGRAMS: Final = (
+    "usr/bin/containerd",
+    "usr/bin/containerd-shim-runc-v2",
+    "usr/bin/ctr",
+    "usr/sbin/runc",
+)
 _IPTABLES_NAMES: Final = tuple(
     f"{family}tables{suffix}" for family in ("ip", "ip6") for suffix in ("", "-save", "-restore")
 )
@@ -39,7 +48,7 @@ def build_pods_layer(image: Path, runtime_layer: Path) -> Path:
     releases = {version: collect_programs(version) for version in _VERSIONS}
     with dirs.build_atomically(target) as root, progress_step("writing the images"):
         layer.install_guest(root)
-        for name in ("etcdctl", "etcdutl", "helm-controller"):
+        for name in ("etcd", "etcdctl", "etcdutl", "helm-controller"):
             layer.link_program(paths[name], root / layer.LIBRARY_DIR / "bin" / name)
         for version, release in releases.items():
             for name, path in release.items():
@@ -48,6 +57,7 @@ def build_pods_layer(image: Path, runtime_layer: Path) -> Path:
         layer.link_program(installed["rke2"], root / "usr/local/bin/rke2")
         layer.link_program(installed["kubectl"], root / layer.RKE2_BIN_DIR / "kubectl")
         layer.link_program(paths["crictl"], root / layer.RKE2_BIN_DIR / "crictl")
+        _install_runtime(root, runtime_layer)
         (root / "usr/local/bin/rke2-killall.sh").write_text(_read_script("rke2-killall.sh"))
         for chart in (_SOURCE_DIR / "charts").iterdir():
             pack_chart(chart, root / layer.LIBRARY_DIR / "charts" / f"{chart.name}.tgz")
@@ -61,6 +71,16 @@ def pack_chart(directory: Path, path: Path) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     with tarfile.open(path, "w:gz") as archive:
         archive.add(directory, arcname=directory.name)
+
+
+def _install_runtime(root: Path, runtime_layer: Path) -> None:
+    """Put the container runtime where RKE2 extracts it, and make `bin` a link to that directory."""
+    link = root / layer.RKE2_BIN_DIR
+    for path in _RUNTIME_PROGRAMS:
+        layer.link_program(runtime_layer / path, link / Path(path).name)
+    (root / _RUNTIME_DIR).parent.mkdir(parents=True)
+    link.rename(root / _RUNTIME_DIR)
+    link.symlink_to("/" / _RUNTIME_DIR)
 
 
 def _compute_cache_key(runtime_layer: Path) -> str:

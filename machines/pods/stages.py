@@ -17,6 +17,7 @@ from machines.pods import (
     stage,
     upgrade,
 )
+from machines.pods.restore import lost_quorum, replace, rollback, takeover
 from machines.stages import Stage
 
 if TYPE_CHECKING:
@@ -44,8 +45,13 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.ROLL_CHECKS: roll_checks.verify_roll_checks,
     Stage.POD_UPGRADE: upgrade.verify_upgrade,
     Stage.CONTROLLER: controller.verify_controller,
-    # This stage comes last, because health remembers the restarts that its faults cause.
+    # These stages come last, because health remembers the restarts that they cause.
     Stage.POD_CAUSES: causes.verify_causes,
+    Stage.RESTORE: lost_quorum.verify_restore,
+    Stage.RESTORE_REPLACE: replace.verify_replace,
+    Stage.ROLLBACK: rollback.verify_rollback,
+    # This stage leaves a dangerous killall behind.
+    Stage.RESTORE_TAKEOVER: takeover.verify_takeover,
 }
 POD_SELECTIONS: Final = frozenset({*POD_STAGES, *causes.EXPECTED_CARDS})
 """The values of `--fault` that need real pods."""

@@ -10,7 +10,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from .. import journal
-from ..paths import AGENT
+from ..paths import AGENT, DATA
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -24,9 +24,11 @@ _KUBELET_RESTART_SECONDS: Final = 5.0
 
 def start_containerd(config: Path) -> None:
     """Start containerd. If it exits, so does this process."""
+    # RKE2's killall recognizes the shims by the directory from which they were started.
+    path = f"PATH={(DATA / 'bin').resolve()}:{os.environ['PATH']}"
 
     def run() -> None:
-        ending = _run_child(["containerd", "-c", str(config)], _CONTAINERD_LOG)
+        ending = _run_child(["env", path, "containerd", "-c", str(config)], _CONTAINERD_LOG)
         journal.error(f'Shutdown request received: "containerd exited: {ending}"')
         # The main thread may be waiting for a pod that will now never start.
         os._exit(1)

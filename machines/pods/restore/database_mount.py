@@ -1,0 +1,40 @@
+"""A database on its own busy mount, beside a killall that would delete it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from machines.pods.restore.workload import DATABASE_DIR
+
+if TYPE_CHECKING:
+    from machines.container import Container
+
+KILLALL_PATH: Final = "/usr/local/bin/rke2-killall.sh"
+_MARKER_FILE: Final = f"{DATABASE_DIR}/must-survive"
+_FIRST_UNMOUNT: Final = "do_unmount_and_remove /run/k3s\n"
+
+
+def convert_to_old_killall(script: str) -> str:
+    """Return the lab's killall with the behaviour that RKE2's had up to v1.30.3.
+
+    It then also removes every mount in the data directory, even one that it could not unmount.
+    """
+    script = script.replace("$MOUNTS && rm", "$MOUNTS\n    rm")
+    return script.replace(
+        _FIRST_UNMOUNT, f'{_FIRST_UNMOUNT}do_unmount_and_remove "$RKE2_DATA_DIR"\n'
+    )
+
+
+def endanger_database(server: Container) -> None:
+    """Make `server/db` a mount point, keep it busy, and install the old killall."""
+    # A directory that is bound onto itself is a mount, and etcd can keep running meanwhile.
+    server.check_output("mount", "--bind", DATABASE_DIR, DATABASE_DIR)
+    server.write_file(_MARKER_FILE, "")
+    server.check_output("systemd-run", f"--working-directory={DATABASE_DIR}", "sleep", "infinity")
+    server.write_file(KILLALL_PATH, convert_to_old_killall(server.read_file(KILLALL_PATH)), 0o755)
+
+
+def require_mount_intact(server: Container) -> None:
+    """Require that `server/db` is still mounted, and has not been emptied."""
+    server.check_output("mountpoint", DATABASE_DIR)
+    server.check_output("ls", _MARKER_FILE)

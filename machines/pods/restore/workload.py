@@ -1,0 +1,186 @@
+"""Loses data after a snapshot, and checks without the suite what a restore did to the workloads."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from machines import cluster, lab, topology, workers
+from machines.console import print_line
+from machines.container import Container
+from machines.pods.cluster import WORKLOAD_NAMESPACE, list_objects
+from machines.suite import UnexpectedResultError, require_texts
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from machines.pods.restore.operator import Operator
+    from machines.topology import Machine
+
+DATABASE_DIR: Final = f"{cluster.DATA_DIR}/server/db"
+NAMESPACE_OPTION: Final = f"--namespace={WORKLOAD_NAMESPACE}"
+RECOVERY_TIMEOUT_SECONDS: Final = 300.0
+LOST_NAME: Final = "deleted-by-mistake"
+"""The name of the namespace that is lost, and of the objects in it."""
+_NEW_SERVICE: Final = "created-afterwards"
+_SNAPSHOT_PREFIX: Final = "before-the-mistake"
+_NODE_PORT_URL: Final = f"http://{topology.WORKERS[-1].address}:30080/group"
+_PROBE_INTERVAL_SECONDS: Final = 0.5
+# The restored cluster must not reach the old revision during a stage, or stale watches would heal.
+_LOST_REVISIONS: Final = 5000
+
+
+def take_snapshot(server: Machine) -> str:
+    """Deploy what will be lost, take a snapshot on the server, and return the snapshot's name."""
+    workers.apply_manifest("restore")
+    _wait_for_lost_deployment()
+    workers.wait_until_passing(lambda: _check_answers(topology.BASTION, _NODE_PORT_URL))
+    container = Container(server)
+    container.check_output("rke2", "etcd-snapshot", "save", "--name", _SNAPSHOT_PREFIX)
+    names = container.check_output("ls", f"{DATABASE_DIR}/snapshots").split()
+    return max(name for name in names if name.startswith(_SNAPSHOT_PREFIX))
+
+
+def copy_backup(operator: Operator, server: Machine) -> None:
+    """Give the operator the server's snapshot and token, as the files `snapshot` and `token`."""
+    directory = Container(server).root / Path(cluster.DATA_DIR).relative_to("/") / "server"
+    operator.write_file("snapshot", (directory / "db/snapshots" / operator.snapshot).read_bytes())
+    operator.write_file("token", (directory / "token").read_bytes())
+
+
+def lose_data() -> None:
+    """Write thousands of revisions, and then delete a namespace with its Deployment and Service.
+
+    The deletion comes last, so that the watches of pods and Services have seen a high revision.
+    """
+    server = Container(topology.CONTROL_PLANES[0])
+    first_revision = _read_revision(server)
+    tls = f"{cluster.DATA_DIR}/server/tls/etcd"
+    server.check_output(
+        *("curl", "--silent", "--show-error", "--parallel", "--cacert", f"{tls}/server-ca.crt"),
+        *("--cert", f"{tls}/client.crt", "--key", f"{tls}/client.key"),
+        *("--data", '{"key": "L2xhYg=="}'),  # The key is `/lab`.
+        f"https://127.0.0.1:2379/v3/kv/put?[1-{_LOST_REVISIONS}]",
+        timeout=RECOVERY_TIMEOUT_SECONDS,
+    )
+    if (written := _read_revision(server) - first_revision) < _LOST_REVISIONS:
+        raise UnexpectedResultError(f"etcd wrote {written} revisions, expected {_LOST_REVISIONS}")
+    cluster.kubectl(f"--namespace={LOST_NAME}", "delete", "deployment,service", LOST_NAME)
+    cluster.kubectl("delete", "namespace", LOST_NAME, timeout=RECOVERY_TIMEOUT_SECONDS)
+
+
+def require_restored(operator: Operator) -> None:
+    """Require that `after` passes, and confirm its result without the suite."""
+    require_texts(operator.run_restore("after"), ["The cluster is restored"])
+    _require_new_service_works()
+    cluster.kubectl(f"--namespace={LOST_NAME}", "get", "secret", LOST_NAME)
+    _wait_for_lost_deployment()
+    _wait_for_service(LOST_NAME, LOST_NAME)
+    lab.wait_until_healthy(RECOVERY_TIMEOUT_SECONDS)
+
+
+def _require_new_service_works() -> None:
+    """Create a Service, and require that no kube-proxy or DNS pod misses it."""
+    expose = ("expose", "deployment", "web", f"--name={_NEW_SERVICE}", "--port=8080")
+    cluster.kubectl(NAMESPACE_OPTION, *expose)
+    _wait_for_service(WORKLOAD_NAMESPACE, _NEW_SERVICE)
+    cluster.kubectl(NAMESPACE_OPTION, "delete", "service", _NEW_SERVICE)
+
+
+@contextmanager
+def require_undisturbed_pods() -> Iterator[None]:
+    """Require that the web pods answer through a NodePort during the block, and do not restart."""
+    before = _list_web_containers()
+    stopped = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        probe = pool.submit(_probe_node_port, stopped)
+        try:
+            yield
+        finally:
+            stopped.set()
+    problems = probe.result()[:20]
+    after = _list_web_containers()
+    if not before or after != before:
+        problems.append(f"the web containers were {before}, and are now {after}")
+    if problems:
+        raise UnexpectedResultError("\n".join(problems))
+
+
+def list_containers(machine: Machine, namespace: str, name: str) -> list[str]:
+    """Return the IDs of the node's running containers with this name. It needs no containerd."""
+    runc = (f"{cluster.DATA_DIR}/bin/runc", "--root=/run/containerd/runc/k8s.io")
+    listing = json.loads(Container(machine).check_output(*runc, "list", "--format=json"))
+    return sorted(
+        container["id"]
+        for container in listing or ()
+        if container["status"] == "running"
+        and container["annotations"].get("io.kubernetes.cri.sandbox-namespace") == namespace
+        and container["annotations"].get("io.kubernetes.cri.container-name") == name
+    )
+
+
+def _list_web_containers() -> list[str]:
+    """Return the IDs of the web containers on all agents."""
+    return [
+        container
+        for agent in topology.WORKERS
+        for container in list_containers(agent, WORKLOAD_NAMESPACE, "web")
+    ]
+
+
+def _probe_node_port(stopped: threading.Event) -> list[str]:
+    """Send requests from the bastion until the event is set, and return those that failed."""
+    failures: list[str] = []
+    requests = 0
+    while not stopped.wait(_PROBE_INTERVAL_SECONDS):
+        requests += 1
+        problems = _check_answers(topology.BASTION, _NODE_PORT_URL, timeout=10)
+        failures += (f"{time.strftime('%X')} {problem}" for problem in problems)
+    print_line(f"  {len(failures)} of {requests} requests through the NodePort failed")
+    return failures
+
+
+def _check_answers(client: Machine, url: str, timeout: int = 2) -> list[str]:
+    """Return a message unless the machine can fetch the URL from one of the lab's web servers."""
+    result = Container(client).run(["timeout", str(timeout), "busybox", "wget", "-qO-", url])
+    if "root:" in result.stdout:
+        return []
+    return [f"{client.name}: {url}: {result.stderr.strip() or 'timed out'}"]
+
+
+def _wait_for_lost_deployment() -> None:
+    """Wait until the API reports that the Deployment is available."""
+    status = ("rollout", "status", f"deployment/{LOST_NAME}")
+    cluster.kubectl(f"--namespace={LOST_NAME}", *status, timeout=RECOVERY_TIMEOUT_SECONDS)
+
+
+def _wait_for_service(namespace: str, name: str) -> None:
+    """Wait until each DNS pod resolves the Service, and each node reaches it."""
+    query = ("get", "service", name, "--output=jsonpath={.spec.clusterIP}")
+    address = cluster.kubectl(f"--namespace={namespace}", *query)
+    domain = f"{name}.{namespace}.svc.cluster.local"
+
+    def check_service() -> list[str]:
+        pods = list_objects("pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns")
+        resolvers = [topology.DNS_SERVICE_IP, *(pod["status"].get("podIP") for pod in pods)]
+        problems = []
+        for resolver in filter(None, resolvers):
+            dig = ["dig", "+short", "+time=2", "+tries=1", f"@{resolver}", domain]
+            if Container(topology.WORKERS[0]).run(dig).stdout.strip() != address:
+                problems.append(f"{resolver} does not resolve {domain}")
+        for node in topology.NODES:
+            problems += _check_answers(node, f"http://{address}:8080/group")
+        return problems
+
+    workers.wait_until_passing(check_service)
+
+
+def _read_revision(server: Container) -> int:
+    """Return etcd's current revision."""
+    response = json.loads(cluster.etcdctl(server, "get", "/lab", "--write-out=json"))
+    return int(response["header"]["revision"])

@@ -48,6 +48,7 @@ class Wait:
     """Something is in progress. The condition is worded to follow "waiting until"."""
 
     condition: str
+    hint: str = ""
 
 
 @dataclass(frozen=True, slots=True)

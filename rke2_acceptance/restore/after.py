@@ -15,11 +15,15 @@ from rke2_acceptance.components.nodes.journal import Journals
 from rke2_acceptance.components.restore.journal import check_journal_becomes_clean
 from rke2_acceptance.health import registry
 from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.queries.kube.objects import parse_response
 from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.restore import conditions, scripts
+from rke2_acceptance.restore import conditions, scripts, takeover
+from rke2_acceptance.restore.rejoin import list_stale_nodes
+from rke2_acceptance.restore.summary import record_summary
 from rke2_acceptance.rolls.checks.skips import leave_out_nodes
 
 if TYPE_CHECKING:
@@ -32,6 +36,8 @@ if TYPE_CHECKING:
 
 # These are the health checks of nodes, pods, volumes, controllers and DNS.
 _WORKLOAD_CHECKS: Final = ("H16", "H17", "H20", "H30", "H31")
+_KUBELET_PORT: Final = 10250
+_PROBE_SECONDS: Final = 3.0
 _RUN_NEXT: Final = "`rke2-acceptance restore next` prints what is left to do"
 
 
@@ -49,6 +55,9 @@ def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
         yield Finding("the snapshot has not been restored", hint=_RUN_NEXT)
         return
     for name, state in observation.nodes.items():
+        if name not in started and not (state.is_server or state.is_held or ctx.attempt.version):
+            # The cluster runs without this agent's restart, so the gate `complete` reports it.
+            continue
         if name not in started:
             yield Finding("was not started by this restore", where=name, hint=_RUN_NEXT)
         elif state.has_guard or state.has_open_attempt:
@@ -148,12 +157,18 @@ def check_rollback_holds(ctx: RestoreContext) -> Iterator[Finding]:
 
 
 def check_no_server_left_off(ctx: RestoreContext) -> Iterator[Finding]:
-    """Yield a finding for each node that is still off. An agent fails only a rollback."""
+    """Yield a finding for each node that is still off, or that runs as it did before the reset.
+
+    An agent that is powered off fails only a rollback, because its boot restarts everything.
+    """
+    yield from _check_nothing_stale(ctx)
     for node in ctx.cluster.nodes:
         if node.name not in ctx.attempt.off or node.name in ctx.attempt.destroyed:
             continue
         if node in ctx.cluster.workers:
-            problem = "the newer version" if ctx.attempt.version else "the start guard"
+            problem = (
+                "the newer version" if ctx.attempt.version else "an outdated token or a start guard"
+            )
             level = Level.FAIL if ctx.attempt.version else Level.WARN
         else:
             problem = "its old database"
@@ -166,16 +181,54 @@ def check_no_server_left_off(ctx: RestoreContext) -> Iterator[Finding]:
         )
 
 
+def _check_nothing_stale(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding for each node whose kubelet or platform may have a stale cache."""
+    attempt = ctx.attempt
+    observation = ctx.observation
+    for state in observation.list_unmarked(attempt.id, "started"):
+        yield Finding("has not been restarted since the reset", where=state.name, hint=_RUN_NEXT)
+    for name in observation.unreachable_agents:
+        hint = f"once it answers, {_RUN_NEXT}\n{conditions.format_off_hint(name)}"
+        yield Finding("is unreachable, and may not have been restarted", where=name, hint=hint)
+    for state in list_stale_nodes(attempt, observation):
+        observed = "the containers of its platform have not been restarted since the reset"
+        yield Finding(observed, where=state.name, hint=_RUN_NEXT)
+    kubelets = {
+        f"{scripts.get_node_address(node)}/{_KUBELET_PORT}": node.name
+        for node in ctx.cluster.workers
+        if node.name in attempt.off and node.name not in attempt.destroyed
+    }
+    if kubelets:
+        results = ctx.query(Ports).probe(
+            observation.servers[0].name, list(kubelets), _PROBE_SECONDS
+        )
+        for target, name in kubelets.items():
+            if results[target] is TcpResult.OPEN:
+                hint = Fix(f"power it off, or add `--back={name}` to `next`, which restarts it")
+                yield Finding("is declared off, but its kubelet runs", where=name, hint=hint)
+
+
 def complete_attempt(ctx: RestoreContext) -> None:
     """Record that the restore is complete, and show what the operator still has to know."""
     attempt = ctx.attempt
     attempt.is_over = True
-    ctx.save()
+    takeover.save_attempt(ctx)
     ctx.log_progress()
+    record_summary(ctx)
     ctx.conclude(f"The cluster is restored{f' on {attempt.version}' if attempt.version else ''}.")
     notes = ["Copy the new snapshot off the servers."]
-    if ctx.cluster.workers and not attempt.version:
-        notes.append("Restart the controllers that ran on agents, whose caches may be stale.")
+    if not attempt.version:
+        notes.append("Restart operators, CSI controllers and GitOps, whose caches may be stale.")
+        stale = [
+            state.name
+            for state in ctx.observation.list_unmarked(attempt.id, "refreshed", "killed")
+            if not (state.is_server and state.has_old_script)
+        ]
+        if stale:
+            names = format_first_names(stale, 8)
+            notes.append(
+                f"Also restart the pods of kube-proxy, the CNI, DNS and ingress on {names}."
+            )
     if ctx.observation.list_marked(attempt.id, "token-set"):
         notes.append(
             f"Put the snapshot's token into your settings, and remove {scripts.TOKEN_DROP_IN}."

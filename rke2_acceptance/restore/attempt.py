@@ -1,9 +1,11 @@
 """One attempt to restore a snapshot, and the directory in which the workstation keeps it.
 
-How far the attempt has come is never stored here. Every step reads that from the nodes.
+How far the attempt has come is never stored here. Every step reads that from the nodes. What
+operators have decided is also kept on the servers, so that a colleague can take over.
 """
 
 import secrets
+from copy import copy
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -17,6 +19,19 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 
 _ATTEMPT_FILE: Final = "attempt.json"
+_SHARED_FIELDS: Final = (
+    *("revision", "began_by", "snapshot_name", "nodes", "uid", "off", "destroyed", "accepted"),
+    *("baselines", "follows_manual_reset", "outdated_hashes", "plans", "removed_nodes"),
+    *("step_number", "step_title", "had_quorum", "is_over"),
+)
+
+
+class Baseline(msgspec.Struct, frozen=True):
+    """How a server was when the attempt first saw it. `NodeState` describes the fields."""
+
+    has_database: bool = False
+    is_api_ready: bool = False
+    reset_signs: tuple[str, ...] = ()
 
 
 class Attempt(msgspec.Struct, kw_only=True):
@@ -29,6 +44,9 @@ class Attempt(msgspec.Struct, kw_only=True):
         replaces: The ids of the unfinished restores that this one takes over from.
         earlier_ids: The ids of all attempts that the nodes may have had before this one.
         nodes: The names of the cluster's nodes when the attempt was checked.
+        artifact_files: For each node, the files of `artifact_directory` that a rollback stages.
+        image_sets: RKE2's image archives that the snapshot's charts need, such as `cilium`.
+        drain_seconds: The time limit of a rollback's drain.
         uid: The UID of the namespace kube-system in the snapshot.
         bootstrap_digests: The SHA-256 of the snapshot's CAs and keys, by path below `server`.
         password_hash: The short hash of the token that opens the snapshot.
@@ -39,6 +57,11 @@ class Attempt(msgspec.Struct, kw_only=True):
         off: For each node that is declared off, who has said so and why.
         destroyed: The same for those of them that are attested as destroyed.
         accepted: The same for each risk that was accepted.
+        baselines: For each server, how it was when the attempt first saw it.
+        had_quorum: Whether any API server was ready when the attempt began.
+        follows_manual_reset: Whether etcd was reset by hand during a restore that this replaces.
+        step_number: How many different actions `next` has printed. `step_title` is the last one's.
+        revision: Counts the changes to the fields that the servers keep too.
         is_checked: Whether the latest `before` has passed.
         has_reset: Whether the log has recorded that the reset began.
         has_ended_roll: Whether no roll from before the reset is open any more.
@@ -53,10 +76,14 @@ class Attempt(msgspec.Struct, kw_only=True):
     earlier_ids: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
     snapshot_file: str = ""
+    snapshot_name: str = ""
     is_archive: bool = False
     token_file: str = ""
     installer_file: str = ""
     artifact_directory: str = ""
+    artifact_files: dict[str, tuple[str, ...]] = {}
+    image_sets: tuple[str, ...] = ()
+    drain_seconds: int = 300
     save_directory: str = ""
     uid: str = ""
     bootstrap_digests: dict[str, str] = {}
@@ -71,6 +98,12 @@ class Attempt(msgspec.Struct, kw_only=True):
     off: dict[str, str] = {}
     destroyed: dict[str, str] = {}
     accepted: dict[str, str] = {}
+    baselines: dict[str, Baseline] = {}
+    had_quorum: bool = False
+    follows_manual_reset: bool = False
+    step_number: int = 0
+    step_title: str = ""
+    revision: int = 0
     is_checked: bool = False
     has_reset: bool = False
     has_ended_roll: bool = False
@@ -80,6 +113,20 @@ class Attempt(msgspec.Struct, kw_only=True):
     def kind(self) -> str:
         """Return `rollback` or `restore`, which selects among the gates."""
         return "rollback" if self.version else "restore"
+
+    def accepts(self, risk: str, node: str) -> bool:
+        """Return whether the risk was accepted for this node, or for all of them."""
+        return risk in self.accepted or f"{risk} {node}" in self.accepted
+
+    def encode_shared(self) -> bytes:
+        """Return the fields that the servers keep, as one line of JSON."""
+        fields = {name: getattr(self, name) for name in _SHARED_FIELDS}
+        return msgspec.json.encode(fields, order="deterministic")
+
+    def adopt_shared(self, other: "Attempt") -> None:
+        """Take the fields that the servers keep from another copy of this attempt."""
+        for name in _SHARED_FIELDS:
+            setattr(self, name, copy(getattr(other, name)))
 
     def get_saved_path(self, node: str) -> Path:
         """Return the file on the workstation that takes a server's state from before the reset."""

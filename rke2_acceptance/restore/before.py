@@ -5,27 +5,33 @@ from __future__ import annotations
 import re
 import shutil
 from contextlib import suppress
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final
+
+import msgspec
 
 from rke2_acceptance.components.control_plane.outage import Mounts
 from rke2_acceptance.components.etcd.snapshot_files import check_enough_space, parse_available_bytes
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
+from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
 from rke2_acceptance.components.nodes.private_files import build_root_request
 from rke2_acceptance.components.nodes.rancher import RANCHER_FILE
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, get_value
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_first_names
-from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.queries.results import parse_stdout, require_success
-from rke2_acceptance.restore import conditions
+from rke2_acceptance.restore import baselines, conditions, takeover
 from rke2_acceptance.restore.attempt import Attempt, create_attempt_id
-from rke2_acceptance.restore.commands import quote_local_path
-from rke2_acceptance.restore.observation import RestoreObserver, list_upgrading_plans
-from rke2_acceptance.rolls.checks.plans import Plan, parse_plans
-from rke2_acceptance.rolls.version import Rke2Version, parse_kubernetes_version
+from rke2_acceptance.restore.observation import RestoreObserver
+from rke2_acceptance.restore.rollback_checks import check_rollback_prepared
+from rke2_acceptance.restore.scripts import SYSTEM_PATHS
+from rke2_acceptance.restore.settings import check_correctable
+from rke2_acceptance.restore.summary import record_summary
+from rke2_acceptance.rolls.version import parse_kubernetes_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -33,9 +39,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.requests import CommandResult
     from rke2_acceptance.restore.context import RestoreContext
-    from rke2_acceptance.restore.state import AttemptRecord
+    from rke2_acceptance.restore.state import AttemptRecord, NodeState
 
-INSTALLER_FILE: Final = "install.sh"
 _DEFAULT_QUOTA_BYTES: Final = 2 << 30
 _MAX_NAMES: Final = 10
 
@@ -47,7 +52,42 @@ def begin_attempt(ctx: RestoreContext) -> None:
         ctx.run.workspace.save(stored)
     names = tuple(node.name for node in ctx.cluster.nodes)
     ctx.run.attempt = Attempt(server=ctx.request.server, nodes=names)
-    ctx.apply_statements()
+    ctx.log_statements()
+    ctx.add_statements()
+    for record in _list_unfinished(ctx)[:1]:
+        if record.id not in {*ctx.request.replaced, *_list_cancelled(ctx)}:
+            _take_over(ctx, record.id)
+    for name in ctx.observation.unreachable_agents:
+        ctx.warn(
+            f"{name} is unreachable. The restore is incomplete until it has restarted that agent."
+        )
+
+
+def _take_over(ctx: RestoreContext, attempt_id: str) -> None:
+    """Adopt the decisions of an open restore. A later gate refuses any other restore than that."""
+    attempt = ctx.attempt
+    names = attempt.nodes
+    takeover.adopt_decisions(ctx, attempt_id)
+    attempt.nodes = tuple(dict.fromkeys([*names, *attempt.nodes]))
+    attempt.is_over = False
+    if conditions.has_stopped_server(attempt_id, ctx.observation):
+        # The restore itself has taken away the API and the members that these gates look at.
+        reason = f"{attempt.began_by or 'a colleague'}: it was settled before the servers stopped"
+        gates = ["quorum", "loss", "identity", *(["inventory"] if attempt.revision else [])]
+        ctx.run.settled = dict.fromkeys(gates, reason)
+
+
+def _list_cancelled(ctx: RestoreContext) -> set[str]:
+    """Return the ids of the restores that someone has begun to abandon."""
+    states = ctx.observation.nodes.values()
+    return {state.record.id for state in states if "cancelled" in state.markers}
+
+
+def _list_unfinished(ctx: RestoreContext) -> list[AttemptRecord]:
+    """Return the open restores, except those that are abandoned and have released every node."""
+    holding = {state.record.id for state in ctx.observation.nodes.values() if state.is_held}
+    released = _list_cancelled(ctx) - holding
+    return [record for record in takeover.list_open_records(ctx) if record.id not in released]
 
 
 def check_not_provisioned_by_rancher(ctx: RestoreContext) -> Iterator[Finding]:
@@ -85,7 +125,7 @@ def check_inventory_has_all_members(ctx: RestoreContext) -> Iterator[Finding]:
 def check_version_can_restore(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield a finding if RKE2 is too old for the snapshot, or if a rollback is not prepared."""
     if ctx.request.is_rollback:
-        yield from _prepare_rollback(ctx)
+        yield from check_rollback_prepared(ctx, _get_snapshot_version(ctx))
     for name, version, distance in _compare_minor_versions(ctx):
         if distance is not None and distance < 0:
             hint = Fix("use the snapshot's version of RKE2, or an older snapshot")
@@ -120,32 +160,10 @@ def _get_snapshot_version(ctx: RestoreContext) -> str:
     return max(versions, key=lambda text: parse_kubernetes_version(text) or (), default="")
 
 
-def _prepare_rollback(ctx: RestoreContext) -> Iterator[Finding]:
-    """Choose the version, the installer and the Plans to hold, or yield what is missing."""
-    attempt = ctx.attempt
-    try:
-        attempt.version = str(Rke2Version.parse(ctx.request.version or _get_snapshot_version(ctx)))
-    except ValueError:
-        hint = Fix("name it with --to=VERSION")
-        yield Finding("the snapshot does not show which release of RKE2 wrote it", hint=hint)
-        return
-    installer = ctx.request.installer or ctx.run.workspace.path / INSTALLER_FILE
-    attempt.installer_file = str(installer.absolute())
-    if not installer.is_file():
-        download = f"curl -sfL --create-dirs https://get.rke2.io -o {quote_local_path(installer)}"
-        hint = Fix(f"`{download}`\nor name your own script with --installer=FILE")
-        yield Finding("RKE2's install script must be here before anything stops", hint=hint)
-    plans = [Plan(metadata=plan.metadata, spec=plan.spec) for plan in ctx.contents.plans]
-    if server := ctx.observation.find_api_server(attempt.uid):
-        with suppress(InconclusiveError):
-            plans += ctx.query(RestoreObserver).read_api(server.node, Plan.path, parse_plans) or ()
-    attempt.plans = tuple(sorted(set(list_upgrading_plans(plans, attempt.version))))
-    advice = f"Set {attempt.version} in Git, playbooks and Rancher, or they will upgrade again."
-    ctx.show("note", [advice])
-
-
 def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
     """Yield a finding if the snapshot exceeds the server's etcd quota or its free disk space."""
+    if ctx.run.settled:
+        return
     assert ctx.run.verification.digest is not None
     size = ctx.run.verification.digest.size
     arguments = " ".join(ctx.query(Startup).settings(node).values.get("etcd-arg", ()))
@@ -162,11 +180,16 @@ def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
     server_directory = f"{ctx.observation.nodes[node.name].paths.data_dir}/server"
     for directory in (server_directory, f"{server_directory}/db"):
         # On a server that was wiped, only a parent of the directory exists.
-        parts = directory.split("/")
-        parents = ["/".join(parts[:length]) or "/" for length in range(len(parts), 0, -1)]
-        script = " || ".join(f"df -B1 --output=avail {path} 2>/dev/null" for path in parents)
+        script = " || ".join(
+            f"df -B1 --output=avail {path} 2>/dev/null" for path in _list_parents(directory)
+        )
         free = parse_stdout(_run_as_root(ctx, node, script), parse_available_bytes)
         yield from check_enough_space(free, needed, node.name, directory)
+
+
+def _list_parents(directory: str) -> list[str]:
+    """Return a directory and all that are above it, nearest first."""
+    return [directory, *map(str, PurePosixPath(directory).parents)]
 
 
 def check_present_state_fits(ctx: RestoreContext, servers: Iterable[Node]) -> Iterator[Finding]:
@@ -195,12 +218,49 @@ def _measure_unsaved_database(ctx: RestoreContext, node: Node) -> int:
 def check_steps_can_run(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
     """Yield a finding for whatever would make a printed step fail on the node."""
     state = ctx.observation.nodes[node.name]
-    programs = [
-        "flock",
-        *(f"{state.paths.prefix}/bin/{name}" for name in ("rke2", "rke2-killall.sh")),
-    ]
+    findings = ctx.isolate(node.name, _check_node_setup(ctx, state))
+    if state.is_server or ctx.request.is_rollback:
+        yield from findings
+    else:
+        # A plain restore needs an agent only after the reset, and can leave it until last.
+        for finding in findings:
+            ctx.warn(finding.headline)
+
+
+def _check_directories_writable(ctx: RestoreContext, state: NodeState) -> Iterator[Finding]:
+    """Yield a finding for each directory to which the steps could not write."""
+    directories = [SYSTEM_PATHS["STATE_DIR"]]
+    if state.is_server or ctx.request.is_rollback:
+        directories.append(f"{SYSTEM_PATHS['UNIT_DIR']}/{get_rke2_unit_name(state.node)}.d")
     if state.is_server:
-        programs += ["bash", "curl", "systemd-run", "tar", "timeout"]
+        directories += [f"{state.paths.data_dir}/server", f"{state.paths.data_dir}/server/db"]
+        if state.name != ctx.attempt.server or state.settings.server_url:
+            directories.append(f"{state.settings.config_file}.d")
+    paths = sorted({path for directory in directories for path in _list_parents(directory)})
+    script = (
+        f"for path in {' '.join(paths)}; do if [ -w $path ]; then echo $path yes; "
+        "elif [ -e $path ]; then echo $path no; fi; done"
+    )
+    answers = dict(re.findall(r"(?m)^(\S+) (yes|no)$", _run_as_root(ctx, state.node, script).text))
+    for directory in directories:
+        nearest = next((path for path in _list_parents(directory) if path in answers), directory)
+        if answers.get(nearest) != "yes":
+            hint = Fix("make it writable for the time of the restore")
+            yield Finding(f"{nearest} is read-only", where=state.name, hint=hint)
+
+
+def _check_node_setup(ctx: RestoreContext, state: NodeState) -> Iterator[Finding]:
+    """Yield the findings about the node's programs, directories, settings and mounts."""
+    node = state.node
+    yield from _check_directories_writable(ctx, state)
+    programs = ["bash", "flock", "timeout", f"{state.paths.prefix}/bin/rke2"]
+    if state.is_server:
+        programs += ["curl", "systemd-run", "tar"]
+    if ctx.request.is_rollback:
+        programs.append(f"{state.paths.prefix}/bin/rke2-killall.sh")
+        # The installer may have put an old script there since this rollback stopped the node.
+        if not ctx.run.settled:
+            yield from check_killall_is_safe(node.name, ctx.query(Killall).endangered_mounts(node))
     script = f"for name in {' '.join(programs)}; do command -v $name >/dev/null || echo $name; done"
     reported = _run_as_root(ctx, node, script).text.split()
     if missing := [program for program in programs if program in reported]:
@@ -212,6 +272,11 @@ def check_steps_can_run(ctx: RestoreContext, node: Node) -> Iterator[Finding]:
             yield Finding(
                 f"`{key}` is set, and would apply to every start", where=node.name, hint=hint
             )
+    if node.name == ctx.attempt.server and "log" in settings.values:
+        hint = Fix(f"remove it from {settings.locate('log')} for the time of the restore")
+        yield Finding("`log` is set, and would hide the reset's result", where=node.name, hint=hint)
+    if ctx.attempt.password_hash and not ctx.run.settled:
+        yield from check_correctable(ctx.cluster, ctx.attempt, state)
     unit = settings.unit
     if node.name == ctx.attempt.server and (unit.flags or unit.program != unit.binary):
         yield Finding(
@@ -237,7 +302,7 @@ def _run_as_root(ctx: RestoreContext, node: Node, script: str) -> CommandResult:
 def check_quorum_and_api(ctx: RestoreContext) -> Iterator[str]:
     """Record the members and `/readyz`, and yield the findings of the runbook's P1."""
     ctx.facts["servers"] = list(map(conditions.describe_server, ctx.observation.servers))
-    if ctx.observation.find_api_server(ctx.attempt.uid):
+    if ctx.observation.find_api_server(ctx.attempt.uid) and not ctx.run.settled:
         advice = "etcd has quorum. If a node is broken, repair or replace it: that loses no data."
         ctx.show("note", [advice])
     findings = list(conditions.check_quorum(ctx.cluster, ctx.observation))
@@ -252,13 +317,8 @@ def check_attempt_is_only_one(ctx: RestoreContext) -> Iterator[Finding]:
     attempt = ctx.attempt
     states = ctx.observation.nodes.values()
     stored = ctx.run.workspace.load() or Attempt()
-    cancelled = {state.record.id for state in states if "cancelled" in state.markers}
-    awaiting_after = set() if stored.is_over else {stored.id} - cancelled - {""}
-    records = {
-        state.record.id: state.record
-        for state in states
-        if state.has_open_attempt or state.record.id in awaiting_after
-    }
+    cancelled = _list_cancelled(ctx)
+    records = {record.id: record for record in _list_unfinished(ctx)}
     drills = {marker.partition("-")[2] for state in states for marker in state.drill_markers}
     unfinished = {*records, *drills}
     seen = {state.record.id for state in states}
@@ -273,17 +333,69 @@ def check_attempt_is_only_one(ctx: RestoreContext) -> Iterator[Finding]:
         attempt.id = equal[0]
         attempt.replaces = records[attempt.id].replaces
         remaining = unfinished - superseded - {attempt.id}
+        if earlier := takeover.find_newest_copy(ctx, attempt.id):
+            _keep_earlier_findings(attempt, earlier)
+        yield from conditions.check_inventory_has_attempt(ctx.cluster, attempt)
         ctx.show("note", [f"The nodes have begun this restore already, as {attempt.id}."])
     else:
-        attempt.replaces = tuple(sorted(unfinished))
-        is_unused = stored.id in awaiting_after - seen and not stored.has_reset
+        restored = _list_restores_of_snapshot(ctx) - unfinished - superseded
+        yield from map(_describe_repetition, sorted(restored - ctx.request.replaced.keys()))
+        attempt.replaces = tuple(sorted(unfinished | superseded | restored))
+        _inherit_baselines(ctx, records)
+        used = {"", *seen, *(entry.record.id for entry in ctx.observation.history)}
+        is_unused = not (stored.id in used or stored.is_over or stored.has_reset)
         is_same = _is_same_restore(stored, attempt) and stored.replaces == attempt.replaces
         attempt.id = stored.id if is_unused and is_same else create_attempt_id(ctx.now)
     attempt.earlier_ids = tuple(sorted({*seen, *attempt.replaces} - {"", attempt.id}))
     if attempt.id == stored.id:
         _keep_earlier_findings(attempt, stored)
+        attempt.has_reset = stored.has_reset
+        attempt.has_ended_roll = stored.has_ended_roll
     for other in sorted(remaining):
         yield _describe_unfinished(other, records.get(other))
+
+
+def _list_restores_of_snapshot(ctx: RestoreContext) -> set[str]:
+    """Return the restores that have reset to this snapshot, and that no later reset replaces."""
+    records = [entry.record for entry in ctx.observation.history if entry.has_reset]
+    equal = [record for record in records if record.digest == ctx.attempt.digest]
+    return {record.id for record in equal} - {
+        other for record in equal for other in record.replaces
+    }
+
+
+def _describe_repetition(attempt_id: str) -> Finding:
+    """Return the finding about a snapshot that has been restored before."""
+    return Finding(
+        f"the restore {attempt_id} has restored this snapshot already",
+        details=["another reset would lose everything that was written since then"],
+        hint=_format_replacement_hint(attempt_id),
+    )
+
+
+def _format_replacement_hint(attempt_id: str) -> str:
+    """Return the advice on how the lead decides on another reset."""
+    return f'only the lead may decide on a second reset: add `--replace="{attempt_id}: REASON"`'
+
+
+def _inherit_baselines(ctx: RestoreContext, replaced_ids: Iterable[str]) -> None:
+    """Remember what abandoning must know about the time before the restores that this replaces."""
+    attempt = ctx.attempt
+    baselines.record_baselines(attempt, ctx.observation)
+    for replaced_id in replaced_ids:
+        earlier = Attempt(id=replaced_id)
+        earlier.adopt_shared(takeover.find_newest_copy(ctx, replaced_id) or earlier)
+        baselines.record_baselines(earlier, ctx.observation)
+        if earlier.follows_manual_reset or any(
+            baselines.check_no_manual_reset(earlier, ctx.observation)
+        ):
+            attempt.follows_manual_reset = True
+        attempt.had_quorum |= earlier.had_quorum
+        hashes = {*attempt.outdated_hashes, *earlier.outdated_hashes} - {attempt.password_hash}
+        attempt.outdated_hashes = tuple(sorted(hashes))
+        for name, baseline in attempt.baselines.items():
+            was_ready = baseline.is_api_ready or earlier.baselines.get(name, baseline).is_api_ready
+            attempt.baselines[name] = msgspec.structs.replace(baseline, is_api_ready=was_ready)
 
 
 def _is_same_restore(other: Attempt | AttemptRecord, attempt: Attempt) -> bool:
@@ -300,13 +412,11 @@ def _keep_earlier_findings(attempt: Attempt, stored: Attempt) -> None:
     attempt.plans = tuple(sorted({*attempt.plans, *stored.plans}))
     attempt.removed_nodes = attempt.removed_nodes or stored.removed_nodes
     attempt.outdated_hashes = tuple(sorted({*attempt.outdated_hashes, *stored.outdated_hashes}))
-    attempt.has_reset = stored.has_reset
-    attempt.has_ended_roll = stored.has_ended_roll
 
 
 def _describe_unfinished(attempt_id: str, record: AttemptRecord | None) -> Finding:
     """Return the finding about another restore, which is a drill if there is no record."""
-    decision = f'only the lead may decide on a second reset: add `--replace="{attempt_id}: REASON"`'
+    decision = _format_replacement_hint(attempt_id)
     if record is None:
         return Finding(f"the restore drill {attempt_id} has not finished", hint=decision)
     return Finding(
@@ -322,9 +432,17 @@ def open_attempt(ctx: RestoreContext) -> None:
     attempt = ctx.attempt
     ctx.authorize()
     attempt.is_checked = True
-    ctx.save()
+    attempt.began_by = attempt.began_by or ctx.run.operator
+    attempt.snapshot_name = attempt.snapshot_name or Path(attempt.snapshot_file).name
+    baselines.record_baselines(attempt, ctx.observation)
+    takeover.save_attempt(ctx)
     ctx.log_progress()
+    record_summary(ctx)
     ctx.facts["attempt"] = {"id": attempt.id, "server": attempt.server, "sha256": attempt.digest}
     kind = f"The rollback to {attempt.version}" if attempt.version else "The restore"
-    ctx.conclude(f"{kind} on {attempt.server} may begin. Its id is {attempt.id}.")
+    verb = "go on" if ctx.observation.list_marked(attempt.id, "record") else "begin"
+    ctx.conclude(f"{kind} on {attempt.server} may {verb}. Its id is {attempt.id}.")
+    if not (attempt.version or ctx.run.settled):
+        advice = "Stop operators and GitOps first if you can: they keep running, with stale caches."
+        ctx.show("note", [advice])
     ctx.show("next", [ctx.run.format_command("next")])

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.health.examination.known_causes import Log
+from rke2_acceptance.health.examination.log_reader import format_log_command
+from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
+from rke2_acceptance.restore.actions import Wait
+from rke2_acceptance.restore.scripts import STATE_DIR
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.restore.attempt import Attempt
@@ -19,6 +24,44 @@ def format_acceptance_hint(name: str) -> str:
     return f'to go on all the same, add `--accept="{name}: REASON" --authorize=NAME`'
 
 
+def format_off_hint(name: str) -> str:
+    """Return the advice on how to leave a node behind."""
+    return f'to go on without it, power it off and add `--off="{name}: REASON" --authorize=NAME`'
+
+
+def format_reset_hint(server: NodeState) -> str:
+    """Return the commands that show what a reset is doing. Its etcd is a static pod."""
+    return (
+        f"on {server.name}: sudo tail -n 50 {STATE_DIR}/{server.record.id}/reset.log\n"
+        f"on {server.name}: {format_log_command(server.node, Log.ETCD)}"
+    )
+
+
+def wait_for_command(state: NodeState) -> Wait:
+    """Return the wait for a printed command that is still running."""
+    hint = f"on {state.name}: ps -ef --forest\nif it hangs, as an unmount can, reboot {state.name}"
+    return Wait(f"the command on {state.name} has ended", hint)
+
+
+def has_stopped_server(attempt_id: str, observation: Observation) -> bool:
+    """Return whether the attempt has begun to stop the servers."""
+    running = observation.list_unmarked(attempt_id, "stopping", "stopped")
+    return sum(state.is_server for state in running) < len(observation.servers)
+
+
+def check_off_servers_are_minority(
+    cluster: Cluster, attempt: Attempt, unreachable: Iterable[str] = ()
+) -> Iterator[Finding]:
+    """Yield a finding if the servers that are off or unreachable could form a quorum."""
+    intact = {*attempt.off, *unreachable} - attempt.destroyed.keys()
+    names = [node.name for node in cluster.etcd_nodes if node.name in intact]
+    if 2 * len(names) > len(cluster.etcd_nodes):
+        yield Finding(
+            f"{', '.join(names)} could form a quorum, and running agents would follow them",
+            details=["make sure that they are powered off, and not just unreachable"],
+        )
+
+
 def check_nodes_accounted_for(observation: Observation) -> Iterator[Finding]:
     """Yield a finding unless every node has been observed, or is declared off and is silent."""
     for name, source in observation.answering.items():
@@ -27,11 +70,16 @@ def check_nodes_accounted_for(observation: Observation) -> Iterator[Finding]:
             details=["with its old database, it can form a second cluster"],
             hint=Fix(f"power it off, or let it take part in the restore by adding `--back={name}`"),
         )
-    for name, reason in observation.unreachable.items():
+    yield from describe_unreachable(observation.unreachable)
+
+
+def describe_unreachable(reasons: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield an UNKNOWN finding for each of these nodes, with the way to declare it off."""
+    for name, reason in reasons.items():
         cause = split_into_findings(reason)[0]
         declaration = f'`--off="{name}: REASON" --authorize=NAME`'
         advice = (
-            f"if {name} is lost, make sure that it cannot start by itself, and add {declaration}"
+            f"if {name} is lost, make sure that it is and stays powered off, and add {declaration}"
         )
         yield Finding(
             f"the state of {name} is not known",
@@ -41,10 +89,21 @@ def check_nodes_accounted_for(observation: Observation) -> Iterator[Finding]:
         )
 
 
+def check_inventory_has_attempt(cluster: Cluster, attempt: Attempt) -> Iterator[Finding]:
+    """Yield a finding if the inventory lacks a node with which the restore began."""
+    # Discovery sees only the Nodes that are registered, and the restore changes those.
+    known = {*attempt.destroyed, *(node.name for node in cluster.nodes)}
+    if missing := sorted(set(attempt.nodes) - known):
+        observed = f"the cluster had {format_first_names(missing, 5)} when `restore before` passed"
+        hint = Fix("use the inventory that it named, or add them to yours")
+        yield Finding(observed, hint=hint, level=Level.UNKNOWN)
+
+
 def check_no_other_attempt(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield a finding for each node on which another restore has begun since `before`."""
     for state in observation.nodes.values():
-        if state.record.id not in {"", attempt.id, *attempt.earlier_ids}:
+        is_other = state.record.id not in {"", attempt.id, *attempt.earlier_ids}
+        if is_other and (state.is_server or state.is_held):
             yield Finding(
                 f"has the restore {state.record.id}",
                 where=state.name,

@@ -65,6 +65,7 @@ class RestoreRun:
         format_command: Returns the command line of a step, for the same cluster.
         download_directory: Where a snapshot that is only on a host is to be copied.
         attempt: The stored attempt, or during `before` the one that its gates are filling in.
+        settled: In a takeover, the gates of `before` that are past asking, and who passed them.
         roll_digest: In a rollback, the SHA-256 that the roll has recorded for its snapshot.
     """
 
@@ -82,6 +83,7 @@ class RestoreRun:
     attempt: Attempt = field(default_factory=Attempt)
     observation: Observation | None = None
     verification: Verification = field(default_factory=Verification)
+    settled: Mapping[str, str] = field(default_factory=dict)
     roll_digest: str = ""
 
 
@@ -115,7 +117,8 @@ class RestoreContext(Context):
     def observe(self) -> Observation:
         """Observe the nodes again."""
         client = PathLookupClient(self.cluster, RefreshingClient(self.run.client))
-        self.run.observation = RestoreObserver(self.cluster, client).observe(self.attempt)
+        observer = RestoreObserver(self.cluster, client)
+        self.run.observation = observer.observe(self.attempt, needs_agents=self.request.is_rollback)
         return self.run.observation
 
     def require_unless_accepted(self, *checks: Check | Iterable[str]) -> None:
@@ -129,8 +132,9 @@ class RestoreContext(Context):
         except InconclusiveError as error:
             findings = list(map(partial(Finding, level=Level.UNKNOWN), split_into_findings(error)))
         name = self.check.rpartition(".")[2]
-        if findings and name in self.attempt.accepted:
-            self.facts[ACCEPTED] = self.attempt.accepted[name]
+        acceptance = self.attempt.accepted.get(name) or self.run.settled.get(name)
+        if findings and acceptance:
+            self.facts[ACCEPTED] = acceptance
         elif findings:
             steps = filter(None, [findings[0].hint, format_acceptance_hint(name)])
             findings[0] = findings[0].copy_with(hint="\n".join(steps))
@@ -144,25 +148,35 @@ class RestoreContext(Context):
         """Set the first sentence of the step's result, if it lets the operator go on."""
         self.facts[HEADLINE] = headline
 
-    def apply_statements(self) -> None:
-        """Log what the named person has accepted and declared, and add it to the attempt."""
+    def log_statements(self) -> None:
+        """Log what the named person has accepted and declared."""
+        request = self.request
+        reasons_by_verb = {
+            "accept": request.accepted,
+            "declare off": request.off,
+            "attest as destroyed": request.destroyed,
+            "replace the restore": request.replaced,
+        }
+        for verb, reasons in reasons_by_verb.items():
+            for name, reason in reasons.items():
+                self.log_step(f"{verb} {name}", name=request.authorized_by, why=reason)
+        for name in request.back:
+            self.log_step(f"let {name} take part again")
+
+    def add_statements(self) -> None:
+        """Add what the named person has accepted and declared to the attempt."""
         request = self.request
         attempt = self.attempt
-        targets = {
-            "accept": (request.accepted, attempt.accepted),
-            "declare off": (request.off, attempt.off),
-            "attest as destroyed": (request.destroyed, attempt.destroyed),
-            "replace the restore": (request.replaced, {}),
-        }
-        for verb, (reasons, statements) in targets.items():
-            for name, reason in reasons.items():
-                statements[name] = f"{request.authorized_by}: {reason}"
-                self.log_step(f"{verb} {name}", name=request.authorized_by, why=reason)
-        attempt.off = attempt.destroyed | attempt.off
+
+        def sign(reasons: Mapping[str, str]) -> dict[str, str]:
+            return {name: f"{request.authorized_by}: {reason}" for name, reason in reasons.items()}
+
+        attempt.accepted |= sign(request.accepted)
+        attempt.destroyed |= sign(request.destroyed)
+        attempt.off = attempt.destroyed | attempt.off | sign(request.off)
         for name in request.back:
             attempt.off.pop(name, None)
             attempt.destroyed.pop(name, None)
-            self.log_step(f"let {name} take part again")
 
     def authorize(self) -> None:
         """Log the authorization of the API's downtime (the runbook's P4), and start its window."""

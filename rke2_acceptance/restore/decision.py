@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level
-from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
-from rke2_acceptance.restore import conditions, scripts
+from rke2_acceptance.components.nodes.killall import check_killall_is_safe
+from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.restore import baselines, conditions, rollback, settings
 from rke2_acceptance.restore.actions import (
     Action,
     Decision,
@@ -22,9 +22,10 @@ from rke2_acceptance.restore.actions import (
     build_action,
     build_stop,
 )
+from rke2_acceptance.restore.rejoin import Rejoin, stop_without_restored_database
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.restore.attempt import Attempt
@@ -32,7 +33,12 @@ if TYPE_CHECKING:
 
 
 def choose_next(
-    cluster: Cluster, attempt: Attempt, observation: Observation, *, normal_start: bool = False
+    cluster: Cluster,
+    attempt: Attempt,
+    observation: Observation,
+    *,
+    normal_start: bool = False,
+    has_failed: Callable[[NodeCommand], bool] = lambda _command: False,
 ) -> Decision:
     """Return what to do next.
 
@@ -41,11 +47,27 @@ def choose_next(
         attempt: What is being restored, and what has been authorized.
         observation: The present state of the nodes.
         normal_start: Whether the lead has just chosen to start the server after a failed reset.
+        has_failed: Returns whether a command failed when it was last run from this workstation.
     """
-    for decision in _Restore(cluster, attempt, observation, normal_start).list_decisions():
+    for decision in _Restore(
+        cluster, attempt, observation, normal_start, has_failed
+    ).list_decisions():
         if decision:
             return decision
     return Done()
+
+
+def estimate_action_count(attempt: Attempt, observation: Observation) -> int:
+    """Return how many actions the restore has if nothing needs to be corrected or repeated."""
+    peers = len(observation.servers) - 1
+    agents = len(observation.nodes) - len(observation.servers)
+    # Every restore guards, saves, uploads, stops, resets, starts and finishes.
+    count = 7 + bool(peers) + peers
+    if attempt.version:
+        # It also stages, drains and installs, and it stops and starts the agents.
+        return count + 3 + 2 * bool(agents)
+    # The platform's containers are restarted after the agents, and after the other servers.
+    return count + min(agents, 2) + 1 + bool(agents and peers)
 
 
 @dataclass(frozen=True)
@@ -59,6 +81,7 @@ class _Restore:
     attempt: Attempt
     observation: Observation
     normal_start: bool
+    has_failed: Callable[[NodeCommand], bool]
 
     @property
     def first(self) -> NodeState:
@@ -70,9 +93,9 @@ class _Restore:
         return self.observation.list_marked(self.attempt.id, marker)
 
     def list_unmarked(self, *markers: str) -> list[NodeState]:
-        """Return the nodes that have none of these markers of the attempt."""
-        marked = {state.name for marker in markers for state in self.list_marked(marker)}
-        return [state for state in self.observation.nodes.values() if state.name not in marked]
+        """Return the nodes that must be stopped for the reset, and have none of these markers."""
+        unmarked = self.observation.list_unmarked(self.attempt.id, *markers)
+        return [state for state in unmarked if state.is_server or self.attempt.version]
 
     def list_decisions(self) -> Iterator[Decision | None]:
         """Yield the decision for each step of the restore, in order."""
@@ -80,21 +103,33 @@ class _Restore:
         yield build_stop(conditions.check_no_other_attempt(self.attempt, self.observation))
         yield build_stop(self._check_attempt_can_continue())
         yield from self._wait_for_running_commands()
+        yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
         if self.list_marked("reset"):
             yield self._guard_nodes()
             yield self._stop_after_failed_reset()
             # These steps are for a node that was declared off and is back, or was started by hand.
+            yield from self._stage_version()
             yield from self._stop_nodes()
-            yield from self._correct_settings()
+            yield from self._prepare_running_nodes()
             yield from self._prepare_stopped_nodes()
-            yield from self._bring_nodes_back()
+            rejoin = Rejoin(self.cluster, self.attempt, self.observation, self.has_failed)
+            yield from rejoin.list_decisions()
             return
+        yield build_stop(baselines.check_databases_exist(self.attempt, self.observation.servers))
         yield build_stop(self._check_authorized())
+        if "off-majority" not in self.attempt.accepted:
+            yield build_stop(
+                finding.copy_with(hint=conditions.format_acceptance_hint("off-majority"))
+                for finding in conditions.check_off_servers_are_minority(self.cluster, self.attempt)
+            )
+        yield build_stop(baselines.check_quorum_not_regained(self.attempt, self.observation))
         yield self._guard_nodes()
+        yield from self._stage_version()
         yield self._save_snapshot()
-        yield self._upload_snapshot()
-        yield from self._correct_settings()
+        yield from self._prepare_running_nodes()
         yield build_stop(self._check_quorum_before_stop())
+        if self.attempt.version:
+            yield from rollback.list_drains(self.attempt, self.observation)
         yield from self._stop_nodes()
         yield self._save_databases()
         yield from self._prepare_stopped_nodes()
@@ -136,36 +171,51 @@ class _Restore:
         for state in self.observation.nodes.values():
             if state.running_reset and state.reset_age > limit:
                 observed = f"the reset is still running after {state.reset_age} s"
-                hint = "only the lead may decide to stop its unit"
+                hint = (
+                    f"{conditions.format_reset_hint(state)}\nonly the lead may decide to end it, "
+                    f"on {state.name}: sudo systemctl stop 'rke2-reset-*'"
+                )
                 finding = Finding(observed, where=state.name, hint=hint)
                 yield Stop((finding,), has_failed=True)
             elif state.running_reset:
-                yield Wait(f"the reset on {state.name} has ended")
+                yield Wait(
+                    f"the reset on {state.name} has ended", conditions.format_reset_hint(state)
+                )
             elif state.is_busy:
-                yield Wait(f"the command on {state.name} has ended")
+                yield conditions.wait_for_command(state)
 
     def _guard_nodes(self) -> Action | None:
         """Return the action for the nodes that could start although it is not their turn."""
         guarded = {state.name for state in self.list_marked("blocked") if state.has_guard}
+        # Release 0.4.0 also guarded the agents, and its script starts only those that are guarded.
+        needing = {
+            state.name: state
+            for state in (*self.list_unmarked("started"), *self.list_marked("blocked"))
+        }
         return build_action(
             "Record the attempt and install the start guard",
-            (state for state in self.list_unmarked("started") if state.name not in guarded),
+            (state for name, state in needing.items() if name not in guarded),
             "guard",
             note="RKE2 keeps running, but cannot start again until its turn, even after a reboot.",
         )
 
+    def _stage_version(self) -> Iterator[Decision | None]:
+        """Yield the actions that put a rollback's version on the nodes while they still run."""
+        if self.attempt.version:
+            yield from rollback.list_staging(self.attempt, self.observation)
+
     def _save_snapshot(self) -> Action | None:
         """Return the action that saves a snapshot, if one covers all data on the servers."""
-        if "unsaved" in self.attempt.accepted:
-            return None
-        sources = self.list_marked("saved-snapshot")
-        is_too_late = self.list_marked("stopped") or self.list_marked("snapshot-failed")
+        sources = self._select_saving(self.list_marked("saved-snapshot"))
+        is_too_late = conditions.has_stopped_server(
+            self.attempt.id, self.observation
+        ) or self.list_marked("snapshot-failed")
         if not (sources or is_too_late) and self.observation.find_api_server(self.attempt.uid):
             holders = [state for state in self.observation.servers if state.has_database]
             member_lists = {frozenset(state.members) for state in holders if state.members}
             sources = [
                 state
-                for state in holders
+                for state in self._select_saving(holders)
                 if state.unit_state == "active"
                 and len(member_lists) == 1
                 and state.voters >= {holder.name for holder in holders}
@@ -177,110 +227,104 @@ class _Restore:
 
     def _save_databases(self) -> Action | None:
         """Return the action that copies the stopped databases, unless a snapshot was saved."""
-        if "unsaved" in self.attempt.accepted or self.list_marked("saved-snapshot"):
+        if self._select_saving(self.list_marked("saved-snapshot")):
             return None
         unsaved = [
             state
-            for state in self.observation.servers
+            for state in self._select_saving(self.observation.servers)
             if "db/etcd" in state.files or "saved" in state.markers
             if state.name not in self.observation.saved
         ]
-        note = (
-            "If a disk cannot be read, copy the others first. Then, "
-            f"{conditions.format_acceptance_hint('unsaved')}, which waives every missing copy."
-        )
         title = "Copy the stopped databases to this workstation"
-        return build_action(title, unsaved, "save-database", note=note)
+        return build_action(title, unsaved, "save-database")
 
-    def _upload_snapshot(self) -> Action | None:
-        """Return the action that puts the verified, unpacked snapshot on its server."""
-        exists = f"restore-{self.attempt.id}/snapshot" in self.first.files
-        if exists and self.first.uploaded_digest == self.attempt.digest:
-            return None
-        title = f"Copy the verified snapshot to {self.first.name}"
-        return build_action(title, [self.first], "upload")
+    def _select_saving(self, servers: list[NodeState]) -> list[NodeState]:
+        """Return those of the servers whose copy nobody has waived."""
+        return [state for state in servers if not self.attempt.accepts("unsaved", state.name)]
 
-    def _correct_settings(self) -> Iterator[Decision | None]:
-        """Yield the action that corrects `server` and the token, or a stop if it cannot."""
+    def _prepare_running_nodes(self) -> Iterator[Decision | None]:
+        """Yield the action that uploads the snapshot and corrects the settings, or a stop."""
         commands = []
         for state in self.list_unmarked("started", "reset"):
-            if state.is_server and not self._has_right_server(state):
-                origin = state.settings.server_origin
-                if state.settings.has_server_drop_in and scripts.SERVER_DROP_IN not in origin:
-                    observed = f"`server` in {origin} overrides the value that the restore needs"
-                    hint = Fix(f"move it to {state.settings.config_file}")
-                    yield Stop((Finding(observed, where=state.name, hint=hint),))
-                commands.append(NodeCommand(state.name, "set-server"))
-            if not self._has_right_token(state):
-                if "token-set" in state.markers:
-                    observed = "RKE2 would still use a token that does not open the snapshot"
-                    hint = Fix(f"remove the `token-file` that overrides {scripts.TOKEN_DROP_IN}")
-                    yield Stop((Finding(observed, where=state.name, hint=hint),))
-                if not self.attempt.token_file:
-                    observed = "needs the snapshot's token, which `before` has read from a pipe"
-                    hint = Fix("run `restore before` again with the token in a private file")
-                    yield Stop((Finding(observed, where=state.name, hint=hint),))
-                commands.append(NodeCommand(state.name, "set-token"))
-        if commands:
-            note = "This adds files to config.yaml.d, and leaves your own as they are."
+            yield build_stop(settings.check_correctable(self.cluster, self.attempt, state))
+            commands += settings.list_corrections(self.cluster, self.attempt, state)
+        first = self.first
+        exists = f"restore-{self.attempt.id}/snapshot" in first.files
+        is_uploaded = exists and first.uploaded_digest == self.attempt.digest
+        note = "Files in config.yaml.d correct `server` and the token. Your own stay as they are."
+        if not (is_uploaded or "reset" in first.markers):
+            title = f"Copy the verified snapshot to {first.name}"
+            yield Action(
+                title, (NodeCommand(first.name, "upload"), *commands), note if commands else ""
+            )
+        elif commands:
             yield Action("Correct `server` and the token where needed", tuple(commands), note)
-
-    def _has_right_server(self, state: NodeState) -> bool:
-        """Return whether the server would join the restored one, or is that one and joins none."""
-        url = scripts.get_join_url(self.cluster, self.attempt, state.node)
-        # The step `start` cannot parse a configuration, so it requires the restore's own file.
-        return state.settings.server_url == url and (state.settings.has_server_drop_in or not url)
-
-    def _has_right_token(self, state: NodeState) -> bool:
-        """Return whether the token that the node would really use fits the restored cluster."""
-        token = state.settings.token
-        if state.name == self.attempt.server:
-            token = token or state.settings.stored_token
-        if token is None:
-            return not state.is_server
-        is_right = token.password.startswith(self.attempt.password_hash)
-        if not (state.is_server or is_right):
-            # An agent with a token of its own must not be given that of the servers.
-            return not token.password.startswith(self.attempt.outdated_hashes)
-        return is_right and token.authority in {"", *self.attempt.authorities}
 
     def _check_quorum_before_stop(self) -> Iterator[Finding]:
         """Yield the findings of P1, which the runbook requires right before the first stop."""
-        has_stopped = any(state.is_server for state in self.list_marked("stopped"))
+        has_stopped = conditions.has_stopped_server(self.attempt.id, self.observation)
         if not has_stopped and "quorum" not in self.attempt.accepted:
             for finding in conditions.check_quorum(self.cluster, self.observation):
                 yield Finding(finding, hint=conditions.format_acceptance_hint("quorum"))
 
     def _stop_nodes(self) -> Iterator[Decision | None]:
-        """Yield the actions that stop the agents and then the servers."""
+        """Yield the actions that stop the servers, and in a rollback the agents before them."""
         running = [
             state
             for state in self.list_unmarked("started", "reset")
             if "stopped" not in state.markers or not state.is_unit_stopped or state.has_listeners
         ]
-        arguments = ["with-volumes"] if "volumes" in self.attempt.accepted else []
-        yield build_stop(
-            Finding(
+        killed = [state for state in running if self._needs_killall(state)]
+        yield build_stop(finding for state in killed for finding in self._check_killall(state))
+        note = "The API goes down. All other pods keep running, on the servers and on the agents."
+        if killed:
+            note = "rke2-killall.sh ends every pod on the nodes that run it."
+        if agents := [state for state in running if not state.is_server]:
+            yield Action("Stop the agents", tuple(map(self._build_stop_command, agents)), note)
+        elif running:
+            victims = "its containers" if killed else "the control plane"
+            title = f"Stop RKE2 and {victims} on the servers"
+            yield Action(title, tuple(map(self._build_stop_command, running)), note)
+
+    def _needs_killall(self, state: NodeState) -> bool:
+        """Return whether the node is stopped with killall. An operator may have ended the rest."""
+        is_optional = not (self.attempt.version or state.has_old_script)
+        if is_optional and not (state.has_listeners or self.attempt.accepts("killall", state.name)):
+            return False
+        return state.needs_killall(self.attempt)
+
+    def _build_stop_command(self, state: NodeState) -> NodeCommand:
+        """Return the command that stops a node. The `stop` of release 0.4.0 always runs killall."""
+        if not self._needs_killall(state):
+            return NodeCommand(state.name, "stop")
+        arguments = ("with-volumes",) if "volumes" in self.attempt.accepted else ()
+        return NodeCommand(state.name, "stop" if state.has_old_script else "stop-all", arguments)
+
+    def _check_killall(self, state: NodeState) -> Iterator[Finding]:
+        """Yield a finding for each reason why the node may not run rke2-killall.sh."""
+        yield from check_killall_is_safe(state.name, state.endangered_mounts)
+        if "needs-killall" in state.markers and not self.attempt.accepts("killall", state.name):
+            yield Finding(
+                "its control plane still runs, and its containers could not be identified",
+                where=state.name,
+                details=["rke2-killall.sh can end them, together with every other pod there"],
+                hint=f"on {state.name}: sudo ss -ltnp\n"
+                "end them yourself, or "
+                + conditions.format_acceptance_hint(f"killall {state.name}"),
+            )
+        if state.volumes and "volumes" not in self.attempt.accepted:
+            yield Finding(
                 "rke2-killall.sh would kill pods that have a volume mounted",
                 where=state.name,
                 details=state.volumes[:3],
                 hint=f"stop those pods first, or {conditions.format_acceptance_hint('volumes')}",
             )
-            for state in running
-            if state.volumes and not arguments and (state.is_server or self.attempt.version)
-        )
-        agents = [state for state in running if not state.is_server]
-        note = "This ends their pods too." if self.attempt.version else "Their pods keep running."
-        yield build_action("Stop the agents", agents, "stop", *arguments, note=note)
-        title = "Stop RKE2 and its containers on the servers"
-        yield build_action(title, running, "stop", *arguments)
 
     def _prepare_stopped_nodes(self) -> Iterator[Decision | None]:
         """Yield the actions that install the old version and set the peers' databases aside."""
         waiting = self.list_unmarked("started", "reset")
-        if version := self.attempt.version:
-            outdated = [state for state in waiting if state.version != version]
-            yield build_action(f"Install RKE2 {version}", outdated, "install")
+        if self.attempt.version:
+            yield from rollback.list_installations(self.attempt, waiting)
         peers = [state for state in waiting if state.is_server and state is not self.first]
         yield build_action(
             "Set the other servers' databases aside",
@@ -306,152 +350,4 @@ class _Restore:
             return Stop((Finding("the result of the reset is not known", level=Level.UNKNOWN),))
         if reset.failure and not (self.normal_start and reset.is_fully_restored):
             return Stop((reset.failure,), True, reset.is_fully_restored)
-        return self._stop_without_restored_database()
-
-    def _stop_without_restored_database(self) -> Stop | None:
-        """Return a stop if the restored server would start as an empty cluster."""
-        if self.first.has_database:
-            return None
-        finding = Finding("the restored database is gone", where=self.first.name)
-        return Stop((finding,), has_failed=True)
-
-    def _start_stopped_nodes_again(self) -> Iterator[Decision | None]:
-        """Yield the action for started nodes that have stopped, or a stop if one keeps failing."""
-        if self.first.is_unit_stopped:
-            yield self._stop_without_restored_database()
-        started = self.list_marked("started")
-        stopped = [state for state in started if state.is_unit_stopped and state.has_open_attempt]
-        for state in stopped:
-            if state.unit_state == "failed" and "restarted" in state.markers:
-                yield _build_join_failure(state, f"RKE2 on {state.name} has failed twice")
-        yield build_action("Start RKE2 again where it has stopped", stopped, "start-again")
-
-    def _bring_nodes_back(self) -> Iterator[Decision | None]:
-        """Yield the actions after the reset. None of them needs a valid authorization."""
-        first = self.first
-        if reset := self.observation.reset:
-            arguments = ["after-failure"] if reset.failure else []
-            title = f"Lift the guard and start {first.name}"
-            yield build_action(title, [first], "start", *arguments)
-        if findings := tuple(self._check_one_restored_cluster()):
-            yield Stop(findings, has_failed=True)
-        yield from self._start_stopped_nodes_again()
-        started = self.list_marked("started")
-        yield from (self._wait_until_joined(state) for state in started if state.is_server)
-        waiting = self.list_unmarked("started")
-        # If the restored server has only etcd, its data can be checked only through another one.
-        peers = sorted(
-            (state for state in waiting if state.is_server),
-            key=lambda state: not state.node.runs_api_server,
-        )
-        api_server = self.observation.find_api_server(self.attempt.uid)
-        if api_server:
-            yield from self._prepare_objects(api_server)
-        for peer in peers:
-            yield from self._start_peer(peer)
-        if api_server is None:
-            yield Stop((Finding("every API server is declared off", hint="bring one back"),))
-            return
-        yield build_action("Start the agents", waiting, "start")
-        yield from (self._wait_until_joined(state) for state in started)
-        yield self._delete_absent_nodes(api_server)
-        if "new-snapshot" not in first.markers:
-            yield build_action("Take a snapshot of the restored cluster", [first], "new-snapshot")
-        title = "Remove the guards and put `server` back"
-        yield build_action(title, self.list_unmarked("closed"), "finish")
-
-    def _check_one_restored_cluster(self) -> Iterator[Finding]:
-        """Yield a finding for each started node that runs anything but the restored cluster."""
-        started = self.list_marked("started")
-        names = {state.name for state in started} | self.attempt.off.keys()
-        restored_ids = {member.id for member in self.first.members}
-        for state in started:
-            member_ids = {member.id for member in state.members}
-            if state.uid not in {"", self.attempt.uid}:
-                observed = "serves an empty or another cluster, not the snapshot's"
-                details = [f"kube-system has the UID {state.uid}, expected {self.attempt.uid}"]
-                yield Finding(observed, where=state.name, details=details)
-            elif member_ids and restored_ids and member_ids.isdisjoint(restored_ids):
-                yield Finding("is a member of a second etcd cluster", where=state.name)
-            elif any(member.name and member.node not in names for member in state.members):
-                observed = "etcd has members that this restore has not started"
-                yield Finding(
-                    observed, where=state.name, details=[conditions.format_members(state)]
-                )
-            elif self.attempt.version not in {"", state.version}:
-                observed = f"RKE2 {state.version} was installed during the rollback"
-                yield Finding(
-                    observed, where=state.name, expected=f"expected {self.attempt.version}"
-                )
-
-    def _wait_until_joined(self, state: NodeState) -> Wait | Stop | None:
-        """Return a wait while a started node is joining, and a stop once that takes too long."""
-        node = state.node
-        if node.runs_etcd and state.name not in self.first.voters & state.voters:
-            condition = f"{state.name} is a voting member of the restored etcd"
-        elif node.runs_api_server and not (state.is_api_ready and state.uid == self.attempt.uid):
-            condition = f"the API on {state.name} is ready and serves the snapshot's cluster"
-        elif state.unit_state != "active" and self.observation.find_api_server(self.attempt.uid):
-            condition = f"RKE2 on {state.name} has started"
-        else:
-            return None
-        # A server that joins or reboots takes the quorum from the earlier ones for a while.
-        age = min(other.start_age for other in self.list_marked("started"))
-        if age <= self.cluster.limits.peer_rejoin:
-            return Wait(condition)
-        return _build_join_failure(state, f"timed out after {age} s waiting until {condition}")
-
-    def _prepare_objects(self, server: NodeState) -> Iterator[Decision]:
-        """Yield the changes to the restored API that must come before more nodes join."""
-        objects = self.observation.objects
-        if objects is None:
-            yield Wait(f"the API on {server.name} lists its nodes")
-            return
-        if objects.unheld_plans and server.has_open_attempt:
-            yield Action(
-                "Hold the Plans that would upgrade the nodes again. Do it at once",
-                tuple(
-                    NodeCommand(server.name, "hold-plan", (name,)) for name in objects.unheld_plans
-                ),
-                "This labels the nodes, so it also holds a Plan that Git puts back.",
-            )
-        names = [
-            name for name in objects.rejected_nodes if not self.list_marked(f"readmitted-{name}")
-        ]
-        if names:
-            yield Action(
-                "Delete the old passwords of the nodes that were rebuilt since the snapshot",
-                tuple(NodeCommand(server.name, "readmit", (name,)) for name in names),
-            )
-
-    def _start_peer(self, peer: NodeState) -> Iterator[Action | None]:
-        """Yield the actions that let one more server join."""
-        differing = [
-            path
-            for path, digest in sorted(self.attempt.bootstrap_digests.items())
-            if peer.bootstrap_digests.get(path, digest) != digest
-        ]
-        if differing:
-            title = f"Set aside the CAs and keys on {peer.name} that differ from the snapshot's"
-            note = 'RKE2 would exit with "newer than datastore". It fetches the restored ones.'
-            yield build_action(title, [peer], "set-aside-files", *differing, note=note)
-        yield build_action(f"Lift the guard and start {peer.name}", [peer], "start")
-
-    def _delete_absent_nodes(self, server: NodeState) -> Action | None:
-        """Return the action that deletes the Nodes whose machines are gone."""
-        objects = self.observation.objects
-        commands = tuple(
-            NodeCommand(server.name, "delete-node", (name,))
-            for name in (objects.absent_nodes if objects else ())
-            if not self.list_marked(f"deleted-{name}")
-        )
-        note = "If one of these machines still exists, add it to the inventory instead."
-        return Action("Delete the Nodes that are gone", commands, note) if commands else None
-
-
-def _build_join_failure(state: NodeState, observed: str) -> Stop:
-    """Return the stop for a started node that has not joined. Only an agent can be left behind."""
-    hint = format_unit_hint(state.name, get_rke2_unit_name(state.node))
-    if not state.is_server:
-        hint += f'\nto go on without it, add `--off="{state.name}: REASON" --authorize=NAME`'
-    return Stop((Finding(observed, hint=Diagnose(hint)),), has_failed=state.is_server)
+        return stop_without_restored_database(self.first)

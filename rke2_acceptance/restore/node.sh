@@ -1,6 +1,6 @@
 # The steps of one restore on one node. Run it as root: sh NODE.sh STEP [ARGUMENT...]
 #
-# The suite puts the settings of the attempt and of the node above this text. A printed command may
+# The suite puts its settings and some shared functions above this text. A printed command may
 # be run late, twice or not at all, so every step checks its own preconditions under one lock, and
 # leaves a marker file when it is done. No step deletes data of the cluster.
 #
@@ -23,21 +23,20 @@ refuse() {
 has() { [ -e "$HERE/$1" ]; }
 # The file gets all of the standard input or stays as it was, even if the power fails.
 write_file() { cat >"$1.new" && sync "$1.new" && mv -T "$1.new" "$1" && sync "$1"; }
-mark() { echo "$2" | write_file "$HERE/$1" && sync "$HERE" || exit; }
+# A marker without a value is empty, so that it also fits on a full disk.
+mark() { echo "$2" | sed "/^\$/d" | write_file "$HERE/$1" && sync "$HERE" || exit; }
 digest_of() { sha256sum "$1" | cut -d " " -f 1; }
 current_attempt() { cat "$STATE_DIR/current" 2>/dev/null; }
 installed_version() { "$PREFIX/bin/rke2" --version | head -n 1 | cut -d " " -f 3; }
 unit_property() { systemctl show --value -p "$1" "$UNIT"; }
 # RKE2 decides by this directory whether a server is a member already.
 has_database() { [ -d "$DATABASE/member/wal" ]; }
-has_no_listener() {
-    LISTENERS=$(ss -Hltn "sport = :2379 or sport = :2380 or sport = :6443 or sport = :9345") &&
-        [ -z "$LISTENERS" ]
-}
+has_no_listener() { LISTENERS=$(ss -Hltn "$SERVER_PORTS") && [ -z "$LISTENERS" ]; }
 is_down() {
     unit_property ActiveState | grep -qxE "inactive|failed" &&
         { [ "$ROLE" = agent ] || has_no_listener; }
 }
+is_port_open() { timeout 3 bash -c "</dev/tcp/$1" 2>/dev/null; }
 run_kubectl() { "$DATA_DIR/bin/kubectl" --kubeconfig "$KUBECONFIG_FILE" "$@"; }
 # After five starts in ten seconds, systemd refuses the next one.
 start_unit() {
@@ -67,6 +66,20 @@ require_before_reset() {
     require_guarded
     ! has reset || refuse "the reset has begun"
 }
+# An agent that has no guard keeps running until its restart.
+require_not_started() {
+    if has enrolled; then
+        require_open
+        require_first_time started
+    else
+        require_before_reset
+    fi
+}
+require_no_manual_reset() {
+    for SIGN in $(list_reset_signs | grep -v "^member "); do
+        grep -qxF "$SIGN" "$HERE/reset-signs" || refuse "etcd was reset by hand, which left $SIGN"
+    done
+}
 require_stopped() { has stopped && is_down || refuse "RKE2 is not stopped"; }
 require_started() {
     require_current
@@ -91,16 +104,43 @@ move_database() {
         mv -T "$DATABASE" "$OLD_DATABASE" && sync "$DATA_DIR/server/db" || exit
     fi
 }
-run_installer() {
-    cat >"$HERE/install.sh" || exit
-    if [ "$PREFIX" = /usr ]; then METHOD=rpm; else METHOD=tar; fi
-    if [ "$ROLE" = agent ]; then TYPE=agent; else TYPE=server; fi
-    (
-        umask 022
-        env "INSTALL_RKE2_VERSION=$1" "INSTALL_RKE2_TYPE=$TYPE" "INSTALL_RKE2_METHOD=$METHOD" \
-            "INSTALL_RKE2_TAR_PREFIX=$PREFIX" sh "$HERE/install.sh"
-    ) && systemctl daemon-reload || exit
-    require_version "$1"
+# The argument is the restore whose changes to the database and the token are taken back.
+put_back() {
+    if [ -e "$DATABASE-before-$1" ]; then
+        [ ! -e "$DATABASE" ] || refuse "both $DATABASE and $DATABASE-before-$1 exist"
+        mv -T "$DATABASE-before-$1" "$DATABASE" && sync "$DATA_DIR/server/db" || exit
+    fi
+    if [ -e "$STATE_DIR/$1/earlier-drop-in" ]; then
+        write_file "$TOKEN_DROP_IN" <"$STATE_DIR/$1/earlier-drop-in" || exit
+    elif grep -qsF "$1" "$TOKEN_DROP_IN"; then
+        rm -f "$TOKEN_DROP_IN" || exit
+    fi
+    rm -f "$CONFIG_FILE.token-$1" || exit
+}
+# If this restore replaces one that has only prepared the node, its way back covers both.
+inherit_previous() {
+    EARLIER=$STATE_DIR/$PREVIOUS_ID
+    if [ -e "$EARLIER/blocked" ] && [ ! -e "$EARLIER/reset" ] && [ ! -e "$EARLIER/closed" ]; then
+        if [ -e "$EARLIER/was-running" ]; then mark was-running; fi
+        mark version-before "$(cat "$EARLIER/version-before")"
+        if [ ! -e "$DATABASE" ] || [ ! -e "$DATABASE-before-$PREVIOUS_ID" ]; then
+            put_back "$PREVIOUS_ID"
+        fi
+    fi
+}
+record_attempt() {
+    [ "$(current_attempt)" = "$PREVIOUS_ID" ] || require_current
+    ! has started && ! has cancelled || refuse "restore $ID is past this step"
+    require_no_running_reset
+    if ! has record; then
+        if unit_property ActiveState | grep -q ^activ; then mark was-running; fi
+        mark version-before "$(installed_version)"
+        inherit_previous
+        mark reset-signs "$(list_reset_signs)"
+        [ "$ROLE" = agent ] || printf "%s\n" "$SHARED" | write_file "$HERE/shared.json" || exit
+        mark procedure 2
+        mark record "$RECORD"
+    fi
 }
 # The arguments are a directory and the names in it.
 save_archive() {
@@ -122,14 +162,7 @@ take_snapshot() {
 
 # The assertion keeps the unit from starting. Automatic restarts ignore it, but not ExecStartPre.
 step_guard() {
-    [ "$(current_attempt)" = "$PREVIOUS_ID" ] || require_current
-    ! has started && ! has cancelled || refuse "restore $ID is past this step"
-    require_no_running_reset
-    if ! has record; then
-        if unit_property ActiveState | grep -q ^activ; then mark was-running; fi
-        mark version-before "$(installed_version)"
-        mark record "$RECORD"
-    fi
+    record_attempt
     mark blocked
     echo "$ID" | write_file "$STATE_DIR/current" && mkdir -p -m 755 "$UNIT_DIR/$UNIT.d" || exit
     echo "[Unit]
@@ -138,6 +171,14 @@ AssertPathExistsGlob=!$HERE/blocked
 ExecStartPre=/bin/sh $SCRIPT may-start" | write_file "$GUARD" || exit
     chmod 644 "$GUARD" && sync "$UNIT_DIR/$UNIT.d" "$STATE_DIR" && systemctl daemon-reload || exit
     require_guarded
+}
+# An agent joins a plain restore only after the reset. It may have the guard of a replaced one.
+step_enroll() {
+    [ "$ROLE" = agent ] && [ -z "$VERSION" ] || refuse "this node needs the start guard"
+    record_attempt
+    mark enrolled
+    echo "$ID" | write_file "$STATE_DIR/current" || exit
+    [ ! -e "$GUARD" ] || remove_guard
 }
 step_may_start() {
     require_started
@@ -170,7 +211,10 @@ step_save_database() {
 step_upload() {
     require_before_reset
     [ ! -e "$KEPT/snapshot" ] || require_first_time uploaded
-    mkdir -p "$KEPT" && cat >"$KEPT/snapshot.part" || exit
+    # A part of the file may have filled the disk on which etcd is still running.
+    trap 'rm -f "$KEPT/snapshot.part"' EXIT
+    mkdir -p "$KEPT" && cat >"$KEPT/snapshot.part" ||
+        refuse "the snapshot could not be written to $KEPT"
     RECEIVED=$(digest_of "$KEPT/snapshot.part")
     [ "$RECEIVED" = "$DIGEST" ] || refuse "the input is not the verified snapshot"
     sync "$KEPT/snapshot.part" && mv -T "$KEPT/snapshot.part" "$KEPT/snapshot" || exit
@@ -178,12 +222,12 @@ step_upload() {
 }
 
 step_set_server() {
-    require_before_reset
+    require_not_started
     mkdir -p "$CONFIG_FILE.d" && echo "server: \"$SERVER_URL\"" | write_file "$SERVER_DROP_IN"
 }
 # Only the password is stored, because the CA that a full token names may not be the restored one.
 step_set_token() {
-    require_before_reset
+    require_not_started
     require_first_time token-set
     BYTE_ORDER_MARK=$(printf "\357\273\277")
     PASSWORD=$(tr -d "\r\n" | sed -E -e "s/^$BYTE_ORDER_MARK//" -e "s/^[[:space:]]+//" \
@@ -198,31 +242,39 @@ step_set_token() {
     echo "token-file: $CONFIG_FILE.token-$ID" | write_file "$TOKEN_DROP_IN" && mark token-set
 }
 
-# The argument `with-volumes` says that an operator has accepted the unmounting of volumes.
-step_stop() {
+stop_unit() {
+    has stopping || mark stopping
+    # The timer of an unfinished restore drill would move a database back.
+    systemctl stop "rke2-undo-*-F6-3.*"
+    systemctl stop "$UNIT" || exit
+}
+require_running() {
     require_before_reset
     if is_down; then require_first_time stopped; fi
-    if [ "$ROLE" = agent ] && [ -z "$VERSION" ]; then
-        systemctl stop "$UNIT" || exit
-    else
-        [ "$1" = with-volumes ] || ! grep -qE "$VOLUME_PATTERN" "$MOUNTS_FILE" ||
-            refuse "a volume is mounted"
-        # The timer of an unfinished restore drill would move a database back.
-        systemctl stop "rke2-undo-*-F6-3.*"
-        systemctl stop "$UNIT" || exit
-        env "RKE2_DATA_DIR=$DATA_DIR" "$PREFIX/bin/rke2-killall.sh" >"$HERE/killall.log" 2>&1
+    require_no_manual_reset
+}
+# A server that was wiped has no runc, so its ports alone show that nothing is left.
+step_stop() {
+    require_running
+    stop_unit
+    if ! { { [ ! -e "$DATA_DIR/bin/runc" ] || end_control_plane; } && retry 5 is_down; }; then
+        mark needs-killall
+        refuse "the control plane's containers could not be identified and ended"
     fi
-    for _ in 1 2 3 4 5; do is_down || sleep 1; done
-    is_down || refuse "something still listens on port 2379, 2380, 6443 or 9345"
     mark stopped
 }
-
-step_install() {
-    require_before_reset
-    require_stopped
-    [ "$VERSION" ] || refuse "this is not a rollback"
-    [ "$(installed_version)" != "$VERSION" ] || refuse "RKE2 $VERSION is installed already"
-    run_installer "$VERSION"
+# The argument `with-volumes` says that an operator has accepted the unmounting of volumes.
+step_stop_all() {
+    require_running
+    [ "$VERSION" ] || has needs-killall || refuse "a plain restore leaves the other pods running"
+    [ "$1" = with-volumes ] || ! grep -qE "$VOLUME_PATTERN" "$MOUNTS_FILE" ||
+        refuse "a volume is mounted"
+    [ -z "$(list_endangered_mounts)" ] || refuse "rke2-killall.sh could remove a mount with data"
+    stop_unit
+    REASON=$(run_killall "$HERE/killall.log") || refuse "$REASON"
+    retry 5 is_down || refuse "something still listens on a port of the control plane"
+    mark killed
+    mark stopped
 }
 
 # Only the directory of etcd moves, so the snapshots beside it stay where RKE2 lists them.
@@ -230,6 +282,7 @@ step_set_aside() {
     require_before_reset
     require_first_time set-aside
     require_stopped
+    require_no_manual_reset
     move_database
     mark set-aside
 }
@@ -239,21 +292,16 @@ step_reset() {
     require_before_reset
     require_stopped
     require_no_running_reset
+    require_no_manual_reset
     require_version "$VERSION"
     for ADDRESS in $PEER_ADDRESSES; do
-        ! timeout 3 bash -c "</dev/tcp/$ADDRESS/2380" 2>/dev/null || refuse "etcd runs on $ADDRESS"
+        ! is_port_open "$ADDRESS/2380" || refuse "etcd runs on $ADDRESS"
     done
     if [ "$(digest_of "$KEPT/snapshot")" != "$DIGEST" ]; then
         rm -f "$HERE/uploaded"
         refuse "$KEPT/snapshot is not the verified snapshot"
     fi
-    # The variables of the unit may hold secrets, so they go into a file instead of an argument.
-    unit_property Environment | grep -oE "\"([^\"\\\\]|\\\\.)*\"|[^ ]+" |
-        sed -E "s/^\"([^=]*)=/\\1=\"/" | write_file "$HERE/reset.env" || exit
-    set -- -p "EnvironmentFile=$HERE/reset.env"
-    for FILE in $(unit_property EnvironmentFiles | cut -d " " -f 1); do
-        set -- "$@" -p "EnvironmentFile=-$FILE"
-    done
+    save_unit_environment "$HERE/reset.env" || exit
     # The reset overwrites the token, without which the old database cannot be used.
     if [ -e "$DATA_DIR/server/token" ]; then
         write_file "$KEPT/token" <"$DATA_DIR/server/token" || exit
@@ -262,8 +310,7 @@ step_reset() {
     move_database
     mark reset "$(date +%s)"
     mkdir -p "$DATABASE" || exit
-    systemd-run --quiet --no-block "--unit=rke2-reset-$ID" -p KillMode=process -p Delegate=yes \
-        -p LimitNOFILE=1048576 -p TasksMax=infinity "$@" -- /bin/sh "$SCRIPT" run-reset
+    start_reset_unit "$HERE/reset.env" "--unit=rke2-reset-$ID" -- /bin/sh "$SCRIPT" run-reset
 }
 # This runs in the transient unit. The result is kept in files, which outlast a reboot.
 step_run_reset() {
@@ -272,13 +319,10 @@ step_run_reset() {
     mkdir "$HERE/reset-ran" || refuse "the reset has run already"
     rm -f "$HERE/reset.env"
     : >"$HERE/reset.log"
-    umask 022
-    "$PREFIX/bin/rke2" server --cluster-reset "--cluster-reset-restore-path=$KEPT/snapshot" \
-        --etcd-s3=false >>"$HERE/reset.log" 2>&1 &
+    exec_reset "$KEPT/snapshot" >>"$HERE/reset.log" 2>&1 &
     trap "kill $!; wait; exit 143" TERM
     wait $!
     STATUS=$?
-    umask 077
     sync "$HERE/reset.log"
     mark reset-status "$STATUS"
 }
@@ -332,9 +376,33 @@ step_start_again() {
     mark restarted "$(date +%s)"
     start_unit
 }
+# The argument is the `ADDRESS/PORT` at which the agent registers. Without it, it has no kubelet.
+step_restart() {
+    has enrolled || refuse "this node is not an agent of a plain restore"
+    require_not_started
+    is_port_open "$1" || refuse "the registration address $1 does not answer"
+    systemctl stop "$UNIT" || exit
+    mark started "$(date +%s)"
+    start_unit
+}
+# Revisions have gone back, so a watch from before the reset can stall without any error.
+step_refresh() {
+    require_started
+    require_first_time refreshed
+    [ "$(unit_property ActiveState)" = active ] || refuse "no kubelet would restart the containers"
+    if ! has stale-containers; then
+        CONTAINERS=$(list_containers) && [ "$CONTAINERS" ] ||
+            refuse "runc lists no container of the platform"
+        mark stale-containers "$(echo "$CONTAINERS" | select_platform_containers)"
+    fi
+    end_containers $(cut -d " " -f 1 "$HERE/stale-containers") ||
+        refuse "a container of the platform has survived SIGKILL"
+    retry 120 are_pods_back "$HERE/stale-containers" ||
+        refuse "these pods have not come back: $(echo $MISSING_PODS)"
+    mark refreshed
+}
 
 step_hold_plan() {
-    require_open
     require_started
     run_kubectl label nodes --all --overwrite "plan.upgrade.cattle.io/$1=disabled"
 }
@@ -358,6 +426,7 @@ step_finish() {
     require_open
     require_started
     has_database || [ -z "$HAS_ETCD" ] || refuse "this server has not joined etcd"
+    remove_staged_files
     remove_guard && mark closed
 }
 
@@ -367,27 +436,17 @@ step_cancel() {
     ! has reset && ! has started || refuse "the reset has begun, so there is no way back"
     mark cancelled
 }
-step_reinstall() {
-    step_cancel
-    require_stopped
-    run_installer "$(cat "$HERE/version-before")"
-}
 # The argument `joins` says that the own configuration of this server names another one.
 step_undo() {
     step_cancel
-    require_version "$(cat "$HERE/version-before")"
-    if [ -e "$OLD_DATABASE" ]; then
-        [ ! -e "$DATABASE" ] || refuse "both $DATABASE and $OLD_DATABASE exist"
-        mv -T "$OLD_DATABASE" "$DATABASE" && sync "$DATA_DIR/server/db" || exit
-    fi
+    [ ! -s "$HERE/version-before" ] || require_version "$(cat "$HERE/version-before")"
+    require_no_manual_reset
+    put_back "$ID"
     has_database || [ -z "$HAS_ETCD" ] || [ "$1" = joins ] ||
         refuse "this server has no database and would found an empty cluster"
-    if has earlier-drop-in; then
-        write_file "$TOKEN_DROP_IN" <"$HERE/earlier-drop-in" || exit
-    elif grep -qsF "$ID" "$TOKEN_DROP_IN"; then
-        rm -f "$TOKEN_DROP_IN" || exit
-    fi
-    rm -f "$CONFIG_FILE.token-$ID" && remove_guard || exit
+    remove_staged_files
+    remove_staged_images
+    remove_guard || exit
     ! has was-running || start_unit || exit
     mark closed
 }
@@ -404,4 +463,9 @@ fi
 # With -o, a child that keeps running does not keep the lock.
 [ "$HOLDS_LOCK" ] || exec env HOLDS_LOCK=1 flock -o -w 60 -E 77 "$STATE_DIR/lock" sh "$SCRIPT" "$@"
 shift
-"$FUNCTION" "$@" && echo "$NODE: $STEP done" >&2
+"$FUNCTION" "$@" || exit
+if echo "$STEP" | grep -qxE "reset|start|start-again|restart"; then
+    echo "$NODE: $STEP has begun, and \`restore next\` waits for its result" >&2
+else
+    echo "$NODE: $STEP done" >&2
+fi

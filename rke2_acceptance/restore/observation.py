@@ -4,23 +4,20 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections import defaultdict
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from msgspec import field
-
 from rke2_acceptance.components.backup.bootstrap import SERVER_CA_PATH
-from rke2_acceptance.components.etcd.etcd import Member, find_member_nodes
 from rke2_acceptance.components.nodes.api import Api, build_local_readyz_command, parse_readyz
 from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
+from rke2_acceptance.components.nodes.killall import Killall
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles, build_root_request
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import reveal_value
-from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE, Startup, parse_settings
+from rke2_acceptance.components.nodes.startup import Startup, parse_settings
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.components.restore.reset import (
     MAX_OUTPUT_BYTES,
@@ -30,10 +27,8 @@ from rke2_acceptance.components.restore.reset import (
     get_reset_unit_name,
 )
 from rke2_acceptance.drills.units import TransientUnit
-from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.host.tcp import Ports, TcpResult
-from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube.configuration import Secret
 from rke2_acceptance.queries.kube.model import parse_object
 from rke2_acceptance.queries.kube.nodes import RegisteredNode, parse_nodes
@@ -48,9 +43,9 @@ from rke2_acceptance.queries.results import (
     require_success,
 )
 from rke2_acceptance.restore import scripts
+from rke2_acceptance.restore.parsing import OBJECT_NAME, parse_node_state
+from rke2_acceptance.restore.settings import get_probe_target
 from rke2_acceptance.restore.state import (
-    AttemptRecord,
-    EtcdMember,
     NodeSettings,
     NodeState,
     Observation,
@@ -69,34 +64,27 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
-"""Only such a name from a host or a snapshot may become part of a printed command."""
-_RECORD: Final = re.compile(r"[\w.-]+,[0-9a-f]{64},[\w.+-]*(,[\w-]+)*", re.ASCII)
 _WRONG_TOKEN: Final = re.compile(r"different token|failed to decrypt|token mismatch")
 _PROBE_SECONDS: Final = 3.0
-_MAX_PROBING_NODES: Final = 5
-_MAX_VALUE_LENGTH: Final = 400
-
-
-class _ListedMember(JsonModel, frozen=True):
-    id: int
-    peer_urls: tuple[str, ...] = field(name="peerURLs")
-    name: str = ""
-    is_learner: bool = False
 
 
 class RestoreObserver(Observer):
     """Queries of the state of a restore."""
 
     @query
-    def observe(self, attempt: Attempt) -> Query[Observation]:
+    def observe(self, attempt: Attempt, *, needs_agents: bool = False) -> Query[Observation]:
         """Return the state of all nodes, and whatever else the attempt's next step depends on."""
+        now = datetime.now(UTC)
         present = [node for node in self.cluster.nodes if node.name not in attempt.off]
         results = yield {node.name: or_unknown(self._read_node(node, attempt)) for node in present}
         nodes = {name: state for name, state in results.items() if isinstance(state, NodeState)}
         unreachable = {name: results[name].reason for name in results if name not in nodes}
-        answering = yield from self._probe_off_servers(attempt, list(nodes))
-        observation = Observation(datetime.now(UTC), nodes, unreachable, answering)
+        optional = () if needs_agents or attempt.version else self.cluster.workers
+        agents = {
+            node.name: unreachable.pop(node.name) for node in optional if node.name in unreachable
+        }
+        answering = yield from self._probe_off_servers(attempt, list(nodes.values()))
+        observation = Observation(now, nodes, unreachable, answering, unreachable_agents=agents)
         first = next(iter(observation.list_marked(attempt.id, "reset")), None)
         if first is None:
             archived = observation.list_marked(attempt.id, "saved")
@@ -105,9 +93,17 @@ class RestoreObserver(Observer):
         if "started" not in first.markers:
             return replace(observation, reset=(yield from self._read_reset(first)))
         if server := observation.find_api_server(attempt.uid):
-            objects = yield from or_unknown(self._read_objects(server, attempt, observation))
+            waiting = observation.list_unmarked(attempt.id, "started")
+            objects, registration = yield (
+                or_unknown(self._read_objects(server, attempt, observation)),
+                {
+                    state.name: self._probe_registration(attempt, state)
+                    for state in waiting
+                    if not state.is_server
+                },
+            )
             if not isinstance(objects, Unknown):
-                return replace(observation, objects=objects)
+                return replace(observation, objects=objects, registration=registration)
         return observation
 
     @query
@@ -136,6 +132,9 @@ class RestoreObserver(Observer):
             settings = NodeSettings(error=settings.reason)
         state = parse_stdout(require_success(result), partial(parse_node_state, self.cluster, node))
         state = replace(state, paths=paths, settings=settings)
+        if state.needs_killall(attempt) and "blocked" in state.markers:
+            mounts = yield self.observer_for(Killall).endangered_mounts.subquery(node)
+            state = replace(state, endangered_mounts=mounts)
         if not state.is_server:
             return state
         files = sorted({SERVER_CA_PATH, *attempt.bootstrap_digests})
@@ -181,7 +180,9 @@ class RestoreObserver(Observer):
         rows = re.findall(r"(?m)^([0-9a-f]{64})  (\S+)$", require_executed(result).text)
         return {path: digest for digest, path in rows if path in files}
 
-    def _probe_off_servers(self, attempt: Attempt, sources: list[str]) -> Query[dict[str, str]]:
+    def _probe_off_servers(
+        self, attempt: Attempt, sources: list[NodeState]
+    ) -> Query[dict[str, str]]:
         """Return a node that reaches each server that is declared off, if there is one."""
         targets = {
             f"{scripts.get_node_address(node)}/{port}": node.name
@@ -192,17 +193,32 @@ class RestoreObserver(Observer):
         if not targets:
             return {}
         probe = self.observer_for(Ports).probe
-        results = yield {
-            source: probe.subquery(source, list(targets), _PROBE_SECONDS)
-            for source in sources[:_MAX_PROBING_NODES]
-        }
+        # Running agents remember the old servers, and may reach one that no server can.
+        queries = {}
+        for state in sources:
+            subquery = probe.subquery(state.name, list(targets), _PROBE_SECONDS)
+            queries[state.name] = subquery if state.is_server else or_unknown(subquery)
+        results = yield queries
         # A refusal is an answer too: the machine is on, and RKE2 may be about to start.
         return {
             targets[target]: source
             for source, outcomes in results.items()
+            if not isinstance(outcomes, Unknown)
             for target, outcome in outcomes.items()
             if outcome in {TcpResult.OPEN, TcpResult.REFUSED}
         }
+
+    def _probe_registration(self, attempt: Attempt, agent: NodeState) -> Query[frozenset[str]]:
+        """Return which of the agent's own `server` and the restored server's URL answer it."""
+        urls = {agent.settings.server_url, scripts.get_join_url(self.cluster, attempt, agent.node)}
+        targets = sorted(set(filter(None, map(get_probe_target, urls))))
+        probe = self.observer_for(Ports).probe
+        results = yield from or_unknown(probe.subquery(agent.name, targets, _PROBE_SECONDS))
+        if isinstance(results, Unknown):
+            return frozenset()
+        return frozenset(
+            url for url in urls if results.get(get_probe_target(url)) is TcpResult.OPEN
+        )
 
     def _read_reset(self, server: NodeState) -> Query[ResetResult | None]:
         """Return how the reset on this server has ended, or None while it runs."""
@@ -220,16 +236,16 @@ class RestoreObserver(Observer):
     ) -> Query[RestoredObjects]:
         """Return what needs attention in the restored API of this server."""
         # The restored server checks its own password only after it has started.
-        joining = [
-            state.node
-            for state in observation.nodes.values()
-            if "started" not in state.markers or state.name == attempt.server
-        ]
+        joining = [state.node for state in observation.list_unmarked(attempt.id, "started")]
+        joining.append(self.cluster.node(attempt.server))
         read = partial(self.read_api.subquery, server.node)
         registered, plans, rejections = yield (
             read(RegisteredNode.path, parse_nodes),
             read(Plan.path, parse_plans) if attempt.version else None,
-            {node.name: self._is_password_rejected(server.node, node) for node in joining},
+            {
+                node.name: or_unknown(self._is_password_rejected(server.node, node))
+                for node in joining
+            },
         )
         nodes = registered.nodes if registered else ()
         names = {*attempt.plans, *list_upgrading_plans(plans or (), attempt.version)}
@@ -247,7 +263,7 @@ class RestoreObserver(Observer):
         ]
         return RestoredObjects(
             unheld_plans=tuple(unheld),
-            rejected_nodes=tuple(name for name in rejections if rejections[name]),
+            rejected_nodes=tuple(name for name in rejections if rejections[name] is True),
             absent_nodes=tuple(filter(OBJECT_NAME.fullmatch, absent)),
         )
 
@@ -299,78 +315,9 @@ def evaluate_reset_output(server: NodeState, output: str) -> ResetResult:
         get_reset_unit_name(server.record.id), "loaded", *states, server.reset_status
     )
     lines = tuple(parse_log_line(line) for line in output.splitlines() if line.strip())
-    verdict = evaluate_reset(ResetRun(server.name, unit, lines))
+    moved_to = f"{server.paths.data_dir}/server/db/etcd-before-{server.record.id}"
+    verdict = evaluate_reset(ResetRun(server.name, unit, lines), moved_to=moved_to)
     return ResetResult("" if verdict.state is ResetState.SUCCEEDED else verdict.reason, is_restored)
-
-
-def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
-    """Parse the output of `observe.sh`."""
-    lines: dict[str, list[str]] = defaultdict(list)
-    for line in text.splitlines():
-        key, _, value = line.partition(" ")
-        lines[key].append(value)
-
-    def get_all(key: str) -> tuple[str, ...]:
-        return tuple(sanitize(value, _MAX_VALUE_LENGTH) for value in lines[key])
-
-    def get_text(key: str) -> str:
-        return "".join(get_all(key)[:1])
-
-    def get_number(key: str, default: int = 0) -> int:
-        if lines[key] and not re.fullmatch("[0-9]{1,12}", lines[key][0]):
-            raise ParseError(f"`{key}` is not a number")
-        return int(lines[key][0]) if lines[key] else default
-
-    if not all(map(get_text, ("end", "unit", "now", "machine"))):
-        raise ParseError("it is incomplete")
-    now = get_number("now")
-    last_start = get_number("restarted", get_number("started", now))
-    is_guard_loaded = RESTORE_GUARD_FILE in " ".join(lines["drop-ins"])
-    return NodeState(
-        node,
-        machine=lines["machine"][0],
-        record=_parse_record("".join(lines["attempt"]), "".join(lines["record"])),
-        markers=frozenset(lines["marker"]),
-        has_guard=is_guard_loaded and RESTORE_GUARD_FILE in lines["drop-in-file"],
-        is_busy=bool(lines["busy"]),
-        unit_state=get_text("unit"),
-        has_listeners=bool(lines["listens"]),
-        version=get_text("version"),
-        version_before=get_text("version-before"),
-        volumes=get_all("volume"),
-        files=frozenset(lines["path"]),
-        preserved=get_all("preserved"),
-        drill_markers=tuple(re.findall(r"(?am)^[\w-]+$", "\n".join(lines["drill"]))),
-        saved_digest="".join(lines["saved"]),
-        uploaded_digest="".join(lines["uploaded"]),
-        running_reset=get_text("running-reset"),
-        reset_age=now - get_number("reset", now),
-        reset_status=get_number("reset-status") if lines["reset-status"] else None,
-        started_at=get_number("started"),
-        start_age=min(now - last_start, get_number("uptime", now)),
-        members=_parse_members(cluster, "".join(lines["members"])),
-    )
-
-
-def _parse_record(attempt_id: str, text: str) -> AttemptRecord:
-    """Parse what the step `guard` has recorded."""
-    if not attempt_id:
-        return AttemptRecord()
-    if not (OBJECT_NAME.fullmatch(attempt_id) and _RECORD.fullmatch(text)):
-        raise ParseError(f"the record of a restore in {scripts.STATE_DIR} is damaged")
-    server, digest, version, *replaces = text.split(",")
-    return AttemptRecord(attempt_id, server, digest, version, tuple(replaces))
-
-
-def _parse_members(cluster: Cluster, text: str) -> tuple[EtcdMember, ...]:
-    """Parse the response of etcd's peer port, which is empty if etcd did not answer."""
-    members = []
-    for listed in as_json(list[_ListedMember])(text) if text else ():
-        member = Member(id=listed.id, peer_urls=listed.peer_urls, name=listed.name)
-        node = next(iter(find_member_nodes(member, cluster)), "")
-        name = sanitize(listed.name, _MAX_VALUE_LENGTH)
-        members.append(EtcdMember(listed.id, name, node, listed.is_learner))
-    return tuple(members)
 
 
 def _has_copy(attempt: Attempt, server: NodeState) -> bool:

@@ -10,12 +10,12 @@ ID=$(cat "$STATE_DIR/current" 2>/dev/null)
 # either is listed or has ended, and in that case its status has been written.
 if [ "$ID" ]; then
     echo "attempt $ID"
-    ls "$STATE_DIR/$ID" | label marker
+    (cd "$STATE_DIR/$ID" && stat -c "marker %Y %n" *) 2>/dev/null
     flock -w 1 "$STATE_DIR/lock" true || echo "busy yes"
 fi
 RESETS=$(systemctl list-units --plain --no-legend "rke2-reset-*") || exit
 echo "$RESETS" | grep -vE " (failed|exited) " | grep . | cut -d " " -f 1 | label running-reset
-for NAME in record version-before saved uploaded reset reset-status started restarted; do
+for NAME in record version-before saved uploaded reset reset-status started restarted shared.json; do
     [ ! -e "$STATE_DIR/$ID/$NAME" ] || label "$NAME" <"$STATE_DIR/$ID/$NAME"
 done
 
@@ -30,8 +30,7 @@ cut -d . -f 1 /proc/uptime 2>/dev/null | label uptime
 grep -E "$VOLUME_PATTERN" "$MOUNTS_FILE" | cut -d " " -f 2 | head -n 20 | label volume
 
 if [ "$UNIT" = rke2-server.service ]; then
-    PORTS="sport = :2379 or sport = :2380 or sport = :6443 or sport = :9345"
-    LISTENERS=$(ss -Hltn "$PORTS") || exit
+    LISTENERS=$(ss -Hltn "$SERVER_PORTS") || exit
     [ -z "$LISTENERS" ] || echo "listens yes"
     for NAME in db/etcd db/etcd/member/wal db/etcd/tombstone db/reset-flag \
         "db/etcd-before-$ID/member/wal" "restore-$ID/snapshot"; do
@@ -39,6 +38,13 @@ if [ "$UNIT" = rke2-server.service ]; then
     done
     for NAME in "$SERVER_DIR"/db/etcd-* "$SERVER_DIR"/db.*/etcd "$SERVER_DIR"/restore-*/db.*/etcd; do
         [ ! -e "$NAME/member" ] || echo "preserved $NAME"
+    done
+    list_reset_signs | label reset-sign
+    for NAME in $(ls "$STATE_DIR" 2>/dev/null); do
+        if [ -e "$STATE_DIR/$NAME/record" ]; then
+            echo "history $NAME $(cat "$STATE_DIR/$NAME/record")" $(ls "$STATE_DIR/$NAME") \
+                $(grep -so '"is_over":true' "$STATE_DIR/$NAME/shared.json" | cut -d '"' -f 2)
+        fi
     done
     ls "$SEAL_DIR" 2>/dev/null | grep -E "^(sealed|reset|restored)-" | label drill
     # The peer port lists the members even without a quorum or an API server.

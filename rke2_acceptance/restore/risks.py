@@ -6,9 +6,9 @@ RISKS_BY_STEP: Final = {
     "before": ("volumes", "undrained", "unstaged"),
     "next": (
         *("quorum", "regained-quorum", "off-majority", "volumes", "killall", "unsaved"),
-        *("undrained", "unstaged", "normal-start", "stale-caches"),
+        *("undrained", "unstaged", "normal-start", "stale-caches", "vanished"),
     ),
-    "abandon": ("unrecovered",),
+    "abandon": ("unrecovered", "vanished"),
 }
-RISKS_OF_ONE_NODE: Final = ("unsaved", "killall", "stale-caches")
+RISKS_OF_ONE_NODE: Final = ("unsaved", "killall", "stale-caches", "vanished")
 """These may be followed by a space and a node's name. Without one, they cover every node."""

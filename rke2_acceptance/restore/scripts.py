@@ -7,6 +7,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.killall import read_killall_functions
+from rke2_acceptance.components.restore.reset import read_reset_functions
 from rke2_acceptance.components.restore.seal import SEAL_DIR
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 
@@ -27,7 +29,12 @@ SYSTEM_PATHS: Final = {
     "SEAL_DIR": SEAL_DIR,
     "UNIT_DIR": "/etc/systemd/system",
     "MOUNTS_FILE": "/proc/mounts",
+    "REPOSITORY_DIRS": "/etc/yum.repos.d /etc/zypp/repos.d",
+    "RUNC_ROOT": "/run/containerd/runc/k8s.io",
 }
+# The last two belong to the controller manager and the scheduler.
+_SERVER_PORTS: Final = (2379, 2380, 6443, 9345, 10257, 10259)
+_STEP_SCRIPTS: Final = ("reset-signs.sh", "containers.sh", "rollback.sh", "node.sh")
 _VOLUME_PATTERN: Final = (
     "^/dev/(rbd|nbd)|/kubernetes.io[~/](csi|rbd|cephfs|nfs|iscsi|fc|local-volume)/"
 )
@@ -50,7 +57,7 @@ def get_node_address(node: Node) -> str:
 
 
 def get_join_url(cluster: Cluster, attempt: Attempt, node: Node) -> str:
-    """Return the value of `server` that a server needs during the restore.
+    """Return the value of `server` that a node needs during the restore.
 
     The others name the restored server itself, because a shared endpoint may depend on pods that
     are not running yet, or may lead to a server that is still stopped.
@@ -65,17 +72,23 @@ def build_observation_script(node: Node, paths: Rke2Paths) -> str:
     """Return the script that prints the node's state."""
     addresses = f"127.0.0.1 {_format_url_host(node)}" if node.runs_etcd else ""
     variables = _list_node_variables(node, paths) | {"ETCD_ADDRESSES": addresses}
-    return _format_assignments(variables) + read_script("observe.sh")
+    return (
+        _format_assignments(variables) + read_script("reset-signs.sh") + read_script("observe.sh")
+    )
 
 
-def build_guard_script(cluster: Cluster, attempt: Attempt, state: NodeState) -> str:
+def build_guard_script(
+    cluster: Cluster, attempt: Attempt, state: NodeState, step: str = "guard"
+) -> str:
     """Return the script that stores the node's steps on it, and runs the first of them.
 
     It is one compound command, so a shell that receives only a part of it runs nothing.
     """
     path = get_script_path(attempt.id, state.name)
     steps = _format_assignments(_list_step_variables(cluster, attempt, state))
-    steps += read_script("node.sh")
+    steps += "\n".join(
+        [read_killall_functions(), read_reset_functions(), *map(read_script, _STEP_SCRIPTS)]
+    )
     return f"""{{
 if [ "$(cat /etc/machine-id) $(uname -n)" != {shlex.quote(state.machine)} ]; then
     echo "refused, because this host is not {state.name}" >&2
@@ -87,7 +100,7 @@ if [ ! -e {path} ]; then
     mkdir -p {Path(path).parent} && printf %s "$STEPS" >{path}.$$ || exit
     sync {path}.$$ && mv -T {path}.$$ {path} || exit
 fi
-exec sh {path} guard
+exec sh {path} {step}
 }}
 """
 
@@ -99,6 +112,7 @@ def _list_node_variables(node: Node, paths: Rke2Paths) -> dict[str, str]:
         "PREFIX": paths.prefix,
         "DATA_DIR": paths.data_dir,
         "VOLUME_PATTERN": _VOLUME_PATTERN,
+        "SERVER_PORTS": " or ".join(f"sport = :{port}" for port in _SERVER_PORTS),
     }
 
 
@@ -111,6 +125,7 @@ def _list_step_variables(cluster: Cluster, attempt: Attempt, state: NodeState) -
         "ID": attempt.id,
         "PREVIOUS_ID": state.record.id,
         "RECORD": ",".join([attempt.server, attempt.digest, attempt.version, *attempt.replaces]),
+        "SHARED": attempt.encode_shared().decode() if state.is_server else "",
         "NODE": state.name,
         "MACHINE": state.machine,
         "ROLE": "first" if state.name == attempt.server else role,

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.api import Readyz
     from rke2_acceptance.components.nodes.setting_values import TokenDigest
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.restore.attempt import Attempt
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,24 @@ class AttemptRecord:
     digest: str = ""
     version: str = ""
     replaces: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryEntry:
+    """One of all the restores that a server has taken part in, with the files that it has left."""
+
+    record: AttemptRecord
+    markers: frozenset[str]
+
+    @property
+    def has_reset(self) -> bool:
+        """Return whether the server knows that this restore's reset has begun."""
+        return not self.markers.isdisjoint({"reset", "started"})
+
+    @property
+    def is_over(self) -> bool:
+        """Return whether it has ended. Release 0.4.0 recorded only the removal of the guard."""
+        return ("is_over" if "shared.json" in self.markers else "closed") in self.markers
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +90,10 @@ class NodeState:
     Attributes:
         machine: Its machine ID and its host name.
         markers: The files that the steps of its latest attempt have left. See `node.sh`.
+        marker_times: When each was written, in seconds on the node's clock, as is `clock`.
+        shared: A server's copy of what operators have decided about that attempt.
+        reset_signs: The reset flag, the databases that resets have moved, and the member's name.
+        endangered_mounts: The mounts that rke2-killall.sh could remove, if the node is to run it.
         has_guard: Whether the start guard is on the disk and systemd has loaded it.
         is_busy: Whether one of those steps is running.
         files: Which of a few paths below the `server` directory exist.
@@ -88,6 +111,12 @@ class NodeState:
     settings: NodeSettings = field(default_factory=NodeSettings)
     record: AttemptRecord = field(default_factory=AttemptRecord)
     markers: frozenset[str] = frozenset()
+    marker_times: Mapping[str, int] = field(default_factory=dict)
+    clock: int = 0
+    shared: Attempt | None = None
+    history: tuple[HistoryEntry, ...] = ()
+    reset_signs: tuple[str, ...] = ()
+    endangered_mounts: tuple[str, ...] = ()
     has_guard: bool = False
     is_busy: bool = False
     unit_state: str = ""
@@ -124,6 +153,28 @@ class NodeState:
     def has_open_attempt(self) -> bool:
         """Return whether a restore has begun on the node and has not ended there."""
         return bool(self.record.id) and "closed" not in self.markers
+
+    @property
+    def has_old_script(self) -> bool:
+        """Return whether the node's latest attempt has only the steps of release 0.4.0."""
+        return bool(self.record.id) and "procedure" not in self.markers
+
+    @property
+    def is_held(self) -> bool:
+        """Return whether an open restore decides when the node starts."""
+        return self.has_open_attempt and "enrolled" not in self.markers
+
+    @property
+    def keeps_database(self) -> bool:
+        """Return whether the server has a database, in place or set aside by its latest attempt."""
+        return self.has_database or f"db/etcd-before-{self.record.id}/member/wal" in self.files
+
+    def needs_killall(self, attempt: Attempt) -> bool:
+        """Return whether this attempt stops the node with rke2-killall.sh."""
+        is_only_way = self.has_old_script or "needs-killall" in self.markers
+        return bool(attempt.version) or (
+            self.is_server and self.record.id == attempt.id and is_only_way
+        )
 
     @property
     def is_unit_stopped(self) -> bool:
@@ -183,6 +234,8 @@ class Observation:
     Attributes:
         nodes: The nodes that have answered and are not declared off, by name.
         unreachable: For each node whose state is not known, the reason.
+        unreachable_agents: The same for the agents, if the restore can go on without them.
+        registration: For each waiting agent, the registration addresses that answer it.
         answering: For each server that is declared off but answers, who has reached it.
         saved: The servers whose archive is on the workstation, with the digest that they report.
         reset: The result of the reset, from its end until its server is started.
@@ -196,11 +249,26 @@ class Observation:
     saved: frozenset[str] = frozenset()
     reset: ResetResult | None = None
     objects: RestoredObjects | None = None
+    unreachable_agents: Mapping[str, str] = field(default_factory=dict)
+    registration: Mapping[str, frozenset[str]] = field(default_factory=dict)
 
     @property
     def servers(self) -> list[NodeState]:
         """Return the states of the servers, in the inventory's order."""
         return [state for state in self.nodes.values() if state.is_server]
+
+    @property
+    def history(self) -> list[HistoryEntry]:
+        """Return what each server has kept of each restore."""
+        return [entry for state in self.servers for entry in state.history]
+
+    def list_unmarked(self, attempt_id: str, *markers: str) -> list[NodeState]:
+        """Return the nodes that have none of these markers of the attempt."""
+        return [
+            state
+            for state in self.nodes.values()
+            if state.record.id != attempt_id or state.markers.isdisjoint(markers)
+        ]
 
     def list_marked(self, attempt_id: str, marker: str) -> list[NodeState]:
         """Return the nodes on which a step of this attempt has left the marker."""

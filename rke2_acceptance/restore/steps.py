@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.restore import COMMANDS, RESTORE_ID
 from rke2_acceptance.gates import FREEZE_ADVICE
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.restore import conditions
-from rke2_acceptance.restore.actions import Action, Decision, Done, Stop, Wait
+from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.restore import conditions, failures, takeover
+from rke2_acceptance.restore.actions import Action, Decision, Done, NodeCommand, Stop, Wait
 from rke2_acceptance.restore.attempt import Attempt
-from rke2_acceptance.restore.before import INSTALLER_FILE
-from rke2_acceptance.restore.decision import choose_next
+from rke2_acceptance.restore.decision import choose_next, estimate_action_count
+from rke2_acceptance.restore.rollback_checks import INSTALLER_FILE
 from rke2_acceptance.restore.rolls import end_open_roll
+from rke2_acceptance.restore.summary import record_summary
 from rke2_acceptance.restore.way_back import choose_way_back
 
 if TYPE_CHECKING:
@@ -26,6 +28,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.restore.context import RestoreContext
     from rke2_acceptance.restore.state import Observation
 
+# A reset usually takes less. After that, `next` returns as soon as the logs show a cause.
+_USUAL_RESET_SECONDS: Final = 180
+_MAX_NAMES: Final = 8
+
 
 def resume_attempt(ctx: RestoreContext) -> None:
     """Load the attempt that `before` has stored, and add this command's statements to it."""
@@ -33,17 +39,14 @@ def resume_attempt(ctx: RestoreContext) -> None:
     if stored is None:
         hint = "run `restore before`, which also adopts a restore that a colleague has begun"
         raise InconclusiveError(Finding("no restore was begun from this directory", hint=hint))
-    # Discovery sees only the Nodes that are registered, and the restore changes those.
-    known = {*stored.destroyed, *(node.name for node in ctx.cluster.nodes)}
-    if missing := sorted(set(stored.nodes) - known):
-        observed = f"the cluster had {format_first_names(missing, 5)} when `restore before` passed"
-        raise InconclusiveError(Finding(observed, hint=Fix("use the inventory that it named")))
-    ctx.run.attempt = stored
+    ctx.require(conditions.check_inventory_has_attempt(ctx.cluster, stored))
     ctx.facts["attempt"] = stored.id
-    ctx.apply_statements()
+    ctx.log_statements()
+    takeover.continue_attempt(ctx, stored)
     if ctx.request.authorized_by:
         ctx.authorize()
-    ctx.save()
+    takeover.save_attempt(ctx)
+    record_summary(ctx)
 
 
 def record_reset(ctx: RestoreContext) -> None:
@@ -67,10 +70,43 @@ def require_next_action(ctx: RestoreContext) -> None:
     normal_start = "normal-start" in ctx.request.accepted and not any(
         state.running_reset for state in ctx.observation.servers
     )
-    choose = partial(choose_next, ctx.cluster, ctx.attempt, normal_start=normal_start)
-    if isinstance(_require_permission(ctx, choose), Done):
+    choose = partial(_choose_next, ctx, normal_start=normal_start)
+    decision = _require_permission(ctx, choose)
+    if isinstance(decision, Action):
+        ctx.conclude(f"{_count_step(ctx, decision)}: {decision.title}.")
+    else:
         ctx.conclude("No action is left.")
         ctx.show("next", [ctx.run.format_command("after")])
+    if names := list(ctx.observation.unreachable_agents):
+        ctx.show(
+            "note", [f"Unreachable, and left out for now: {format_first_names(names, _MAX_NAMES)}."]
+        )
+
+
+def _choose_next(
+    ctx: RestoreContext, observation: Observation, *, normal_start: bool = False
+) -> Decision:
+    """Return the next decision, given which commands have failed on this workstation."""
+
+    def has_failed(command: NodeCommand) -> bool:
+        return bool(ctx.run.formatter.list_failures(Action("", (command,)), ctx.attempt))
+
+    return choose_next(
+        ctx.cluster, ctx.attempt, observation, normal_start=normal_start, has_failed=has_failed
+    )
+
+
+def _count_step(ctx: RestoreContext, action: Action) -> str:
+    """Count the action unless it was the last one too, and return the progress."""
+    attempt = ctx.attempt
+    if attempt.step_title != action.title:
+        attempt.step_title = action.title
+        attempt.step_number += 1
+        takeover.save_attempt(ctx)
+    total = max(estimate_action_count(attempt, ctx.observation), attempt.step_number + 1)
+    if any(command.step == "finish" for command in action.commands):
+        total = attempt.step_number
+    return f"Step {attempt.step_number} of about {total}"
 
 
 def require_way_back(ctx: RestoreContext) -> None:
@@ -78,31 +114,29 @@ def require_way_back(ctx: RestoreContext) -> None:
 
     It needs neither the snapshot nor an authorization, so any colleague can bring the nodes back.
     """
-    stored = ctx.run.workspace.load()
-    ctx.run.attempt = stored if stored and not stored.is_over else Attempt()
-    ctx.apply_statements()
-    nodes = ctx.observation.nodes.values()
-    records = [state.record for state in nodes if state.has_open_attempt]
-    if records and ctx.attempt.id not in {record.id for record in records}:
-        ctx.run.attempt = Attempt(
-            id=records[0].id,
-            server=records[0].server,
-            version=records[0].version,
-            replaces=records[0].replaces,
-            installer_file=str(ctx.run.workspace.path / INSTALLER_FILE),
-            off=ctx.attempt.off,
-            destroyed=ctx.attempt.destroyed,
-        )
+    ctx.log_statements()
+    takeover.find_open_attempt(ctx)
+    attempt = ctx.attempt
+    default_installer = ctx.run.workspace.path / INSTALLER_FILE
     if ctx.request.installer:
-        ctx.attempt.installer_file = str(ctx.request.installer)
-    decision = _require_permission(ctx, partial(choose_way_back, ctx.attempt))
-    ctx.attempt.is_over = isinstance(decision, Done)
-    if ctx.attempt is stored:
-        stored.is_checked = False
-        ctx.save()
-    if ctx.attempt.is_over:
-        ctx.log_progress()
-        ctx.conclude("No restore is open on the nodes that are on, and none of them is guarded.")
+        attempt.installer_file = str(ctx.request.installer)
+    elif not attempt.snapshot_file and default_installer.is_file():
+        attempt.installer_file = str(default_installer)
+    takeover.save_attempt(ctx)
+    decision = _require_permission(ctx, partial(choose_way_back, ctx.cluster, attempt))
+    attempt.is_over = isinstance(decision, Done)
+    attempt.is_checked = False
+    takeover.save_attempt(ctx)
+    if isinstance(decision, Action):
+        ctx.conclude(f"{decision.title}.")
+        return
+    # This workstation may have checked another attempt, which has reached no node.
+    if stored := ctx.run.workspace.load():
+        stored.is_over = True
+        ctx.run.workspace.save(stored)
+    ctx.log_progress()
+    record_summary(ctx, decision)
+    ctx.conclude("No restore is open on the nodes that are on, and none of them is guarded.")
 
 
 def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Decision]) -> Decision:
@@ -114,33 +148,57 @@ def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Dec
             ctx.run.client.drop_repeated_evidence()
             return choose(ctx.observe())
 
+        def is_decided(latest: Decision) -> bool:
+            is_slow = any(
+                state.reset_age > _USUAL_RESET_SECONDS for state in ctx.observation.servers
+            )
+            return not isinstance(latest, Wait) or (
+                is_slow and bool(failures.list_reset_causes(ctx))
+            )
+
         # The decision has its own timeouts, so this one ends only a wait for a command that hangs.
         with suppress(CheckFailedError):
             ctx.wait(
                 decide_again,
-                lambda latest: not isinstance(latest, Wait),
+                is_decided,
                 within=ctx.limits.cluster_reset + ctx.limits.peer_rejoin,
                 every=ctx.limits.trial_poll,
                 description=decision.condition,
             )
         decision = choose(ctx.observation)
     ctx.facts["servers"] = list(map(conditions.describe_server, ctx.observation.servers))
+    record_summary(ctx, decision)
+    ctx.show("cause", failures.list_reset_causes(ctx))
     match decision:
-        case Wait(condition):
-            raise InconclusiveError(Finding(f"do nothing until {condition}"))
+        case Wait(condition, hint):
+            ctx.show("next", [ctx.run.format_command(ctx.request.step)])
+            raise InconclusiveError(Finding(f"do nothing until {condition}", hint=hint))
         case Stop(findings, has_failed):
             if has_failed:
                 _show_state(ctx)
                 _show_options(ctx, decision)
             ctx.require(findings)
-        case Action(title, commands, note):
-            ctx.conclude(f"{title}.")
-            ctx.show("note", filter(None, [note]))
-            ctx.facts[COMMANDS] = ctx.run.formatter.format_steps(
-                commands, ctx.attempt, ctx.observation
-            )
-            ctx.show("next", [ctx.run.format_command(ctx.request.step)])
+        case Action():
+            _show_action(ctx, decision)
     return decision
+
+
+def _show_action(ctx: RestoreContext, action: Action) -> None:
+    """Show the action's line and why it has failed before. Raise if that was not the first time."""
+    formatter = ctx.run.formatter
+    line = formatter.format_action(action, ctx.attempt, ctx.observation)
+    names = list(dict.fromkeys(command.node for command in action.commands))
+    ctx.show("nodes", [format_first_names(names, _MAX_NAMES)])
+    failed = formatter.list_failures(action, ctx.attempt)
+    findings = [failures.describe_failure(ctx.attempt, failure) for failure in failed]
+    if any(failure.count > 1 for failure in failed):
+        ctx.show("retry", ["once the cause is removed, on this workstation:", line])
+        ctx.require(findings)
+    for finding in findings[:3]:
+        ctx.show("failed", [finding.headline, *finding.details, *finding.hint.splitlines()])
+    ctx.show("note", filter(None, [action.note]))
+    ctx.facts[COMMANDS] = [line]
+    ctx.show("next", [ctx.run.format_command(ctx.request.step)])
 
 
 def _show_state(ctx: RestoreContext) -> None:
@@ -176,8 +234,8 @@ def _show_options(ctx: RestoreContext, stop: Stop) -> None:
 
 def check_status(ctx: RestoreContext) -> Iterator[Finding]:
     """Show the state of the nodes, with or without an attempt, and yield those that are unknown."""
-    stored = ctx.run.workspace.load()
-    ctx.run.attempt = stored if stored and not stored.is_over else Attempt()
+    takeover.find_open_attempt(ctx)
+    attempt = ctx.attempt
     observation = ctx.observation
     _show_state(ctx)
     agents: dict[str, list[str]] = {}
@@ -185,21 +243,46 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
         if not state.is_server:
             agents.setdefault(f"RKE2 {state.version} {state.unit_state}", []).append(state.name)
     ctx.show("agents", (f"{format_first_names(agents[text], 5)}: {text}" for text in agents))
-    open_ids = {state.record.id for state in observation.nodes.values() if state.has_open_attempt}
-    if ctx.attempt.id and open_ids <= {ctx.attempt.id, *ctx.attempt.replaces}:
-        progress = _describe_decision(choose_next(ctx.cluster, ctx.attempt, observation))
-        ctx.conclude(f"Restore {ctx.attempt.id} on {ctx.attempt.server} is open. {progress}.")
+    stored = ctx.run.workspace.load() or Attempt()
+    decision = None
+    if observation.list_marked(attempt.id, "cancelled"):
+        ctx.conclude(f"Restore {attempt.id} is being abandoned.")
+        ctx.show("next", [ctx.run.format_command("abandon")])
+    elif attempt.snapshot_file:
+        decision = _choose_next(ctx, observation)
+        progress = _describe_decision(decision)
+        ctx.conclude(f"Restore {attempt.id} on {attempt.server} is open. {progress}.")
         ctx.show("next", [ctx.run.format_command("next")])
-    elif open_ids:
-        ctx.conclude(f"A colleague has begun the restore {', '.join(sorted(open_ids))}.")
+    elif attempt.id in stored.replaces and not stored.is_over:
+        ctx.conclude(f"Restore {stored.id} is open, and is about to replace {attempt.id}.")
+        ctx.show("next", [ctx.run.format_command("next")])
+    elif attempt.id:
+        _show_takeover(ctx)
     elif any(state.drill_markers for state in observation.servers):
         ctx.conclude("A restore drill has not finished. See `rke2-acceptance explain FREEZE`.")
     else:
         ctx.conclude("No restore is open.")
+    record_summary(ctx, decision)
     for name, source in observation.answering.items():
         yield Finding(f"{name} is declared off, but answers {source}")
-    for reason in observation.unreachable.values():
+    for reason in (*observation.unreachable.values(), *observation.unreachable_agents.values()):
         yield Finding(reason, level=Level.UNKNOWN)
+
+
+def _show_takeover(ctx: RestoreContext) -> None:
+    """Show a restore that was begun on another workstation, and the command that continues it."""
+    attempt = ctx.attempt
+    who = f" ({attempt.began_by})" if attempt.began_by else ""
+    ctx.conclude(f"A colleague{who} has begun the restore {attempt.id}, and it is still open.")
+    options = [
+        f"--snapshot={attempt.snapshot_name or 'FILE'}",
+        f"--server={attempt.server}",
+        *(["--rollback", f"--to={attempt.version}"] if attempt.version else []),
+        "--token-file=PATH",
+        "--authorize=NAME",
+    ]
+    command = f"{ctx.run.format_command('before')} {shlex.join(options)}"
+    ctx.show("next", ["to take it over, which repeats no step:", command])
 
 
 def _describe_decision(decision: Decision) -> str:

@@ -5,57 +5,72 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.restore import conditions
+from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
+from rke2_acceptance.restore import baselines, conditions, rollback
 from rke2_acceptance.restore.actions import (
     Action,
     Decision,
     Done,
     NodeCommand,
     Wait,
-    build_action,
     build_stop,
 )
+from rke2_acceptance.restore.attempt import Baseline
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.restore.attempt import Attempt
     from rke2_acceptance.restore.state import NodeState, Observation
 
 
-def choose_way_back(attempt: Attempt, observation: Observation) -> Decision:
+def choose_way_back(cluster: Cluster, attempt: Attempt, observation: Observation) -> Decision:
     """Return what to do next to leave the nodes as they were before the attempt."""
-    for decision in _list_decisions(attempt, observation):
+    for decision in _list_decisions(cluster, attempt, observation):
         if decision:
             return decision
     return Done()
 
 
-def _list_decisions(attempt: Attempt, observation: Observation) -> Iterator[Decision | None]:
+def _list_decisions(
+    cluster: Cluster, attempt: Attempt, observation: Observation
+) -> Iterator[Decision | None]:
     """Yield the decision for each step of the way back, or None if that step is done."""
     yield build_stop(conditions.check_nodes_accounted_for(observation))
+    remaining = [
+        state
+        for state in observation.nodes.values()
+        if state.is_held and state.record.id in {attempt.id, *attempt.replaces}
+    ]
+    yield from (conditions.wait_for_command(state) for state in remaining if state.is_busy)
+    # Once every guard has been removed by hand, nothing is left that could start a second cluster.
     involved = observation.list_marked(attempt.id, "record")
-    yield from (
-        Wait(f"the command on {state.name} has ended") for state in involved if state.is_busy
-    )
-    yield build_stop(_check_way_back_exists(attempt, observation))
+    if remaining or any("cancelled" not in state.markers for state in involved):
+        yield build_stop(_check_way_back_exists(attempt, observation))
+    if any(state.is_server for state in remaining):
+        yield build_stop(baselines.check_no_manual_reset(attempt, observation))
     # A reset that was printed earlier can still be run. Nothing is started until it is ruled out.
-    deciding = [state for state in involved if state.name == attempt.server] or involved
-    uncancelled = [state for state in deciding if "cancelled" not in state.markers]
-    yield build_action("Cancel the attempt, so that its reset is refused", uncancelled, "cancel")
-    remaining = [state for state in involved if state.has_open_attempt]
+    uncancelled = [state for state in remaining if "cancelled" not in state.markers]
+    deciding = [state for state in uncancelled if state.name == state.record.server]
+    if not (deciding or observation.list_marked(attempt.id, "cancelled")):
+        deciding = uncancelled
+    if deciding:
+        title = "Cancel the attempt, so that its reset is refused"
+        yield Action(title, tuple(_build_command(state, "cancel") for state in deciding))
     if attempt.version:
-        downgraded = [state for state in remaining if state.version != state.version_before]
-        title = "Install the version that each node had before the rollback"
-        yield build_action(title, downgraded, "reinstall")
+        yield from rollback.list_reinstallations(attempt, remaining)
+    vanished = list(baselines.check_databases_exist(attempt, remaining))
     commands = tuple(
-        NodeCommand(state.name, "undo", ("joins",) if _lacks_database(state) else ())
+        _build_command(state, "undo", ("joins",) if _lacks_database(state) else ())
         for state in remaining
         if state.settings.joins_by_itself or not _lacks_database(state)
+        if all(finding.where != state.name for finding in vanished)
     )
     if commands:
         title = "Put the databases and settings back, and start RKE2 where it was running"
         yield Action(title, commands)
+    yield build_stop(vanished)
     yield build_stop(
         Finding(
             "stays guarded: it has no database and no `server`, so it would found an empty cluster",
@@ -67,38 +82,89 @@ def _list_decisions(attempt: Attempt, observation: Observation) -> Iterator[Deci
         )
         for state in remaining
     )
+    if attempt.version or any(state.has_old_script for state in involved):
+        yield build_stop(conditions.describe_unreachable(observation.unreachable_agents))
+    if "unrecovered" not in attempt.accepted:
+        yield from (_wait_until_back(cluster, attempt, state) for state in involved)
+        if attempt.version:
+            yield from rollback.list_uncordons(attempt, observation)
+
+
+def _build_command(state: NodeState, step: str, arguments: tuple[str, ...] = ()) -> NodeCommand:
+    """Return a step of the node's own latest attempt, which may be a replaced one."""
+    return NodeCommand(state.name, step, arguments, attempt_id=state.record.id)
+
+
+def _wait_until_back(cluster: Cluster, attempt: Attempt, state: NodeState) -> Decision | None:
+    """Return a wait until a released node runs as it did, and a stop once that takes too long."""
+    was_ready = attempt.baselines.get(state.name, Baseline()).is_api_ready
+    # Without a quorum, RKE2 never finishes starting.
+    must_be_active = was_ready or (attempt.had_quorum and not state.is_server)
+    is_running = state.unit_state == "active" if must_be_active else not state.is_unit_stopped
+    if "was-running" in state.markers and not is_running:
+        condition = f"RKE2 on {state.name} runs again"
+    elif was_ready and not state.is_api_ready:
+        condition = f"the API on {state.name} is ready again"
+    else:
+        return None
+    hint = format_unit_hint(state.name, get_rke2_unit_name(state.node))
+    age = state.clock - state.marker_times.get("closed", 0)
+    if age <= cluster.limits.peer_rejoin:
+        return Wait(condition, hint)
+    hint += f"\n{conditions.format_acceptance_hint('unrecovered')}"
+    return build_stop([Finding(f"timed out after {age} s waiting until {condition}", hint=hint)])
 
 
 def _check_way_back_exists(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield a finding if starting the old databases could give two clusters or an empty one."""
-    involved = observation.list_marked(attempt.id, "record")
-    markers = {marker for state in involved for marker in state.markers}
-    first = observation.nodes.get(attempt.server)
-    hint = "`rke2-acceptance restore next` shows the way forward"
-    if attempt.has_reset or markers & {"reset", "started"}:
-        reason = "the reset has begun"
-    elif attempt.replaces and involved:
-        reason = f"this attempt has taken over from {', '.join(attempt.replaces)}"
-    elif first and first.record.id != attempt.id and "stopped" in markers:
-        reason = f"{first.name} no longer has the attempt, and may have been reset"
-    elif first is None and attempt.server not in attempt.destroyed and _is_reset_due(involved):
-        reason = f"{attempt.server} is off, and may have been reset"
-        hint = (
-            f"boot it, and add `--back={attempt.server}`\n"
-            f'if it is wiped, add `--destroyed="{attempt.server}: HOW" --authorize=NAME`'
-        )
-    else:
+    forward = "`rke2-acceptance restore next` shows the way forward"
+    reasons = [
+        reason
+        for attempt_id in (attempt.id, *attempt.replaces)
+        for reason in _list_possible_resets(attempt_id, attempt, observation)
+    ]
+    if attempt.has_reset:
+        reasons.append(("the reset has begun", ""))
+    if attempt.follows_manual_reset:
+        reasons.append(("etcd was reset by hand before this attempt", ""))
+    for reason, hint in reasons[:1]:
+        yield Finding(f"there is no way back, because {reason}", hint=hint or forward)
+
+
+def _list_possible_resets(
+    attempt_id: str, attempt: Attempt, observation: Observation
+) -> Iterator[tuple[str, str]]:
+    """Yield why the attempt or one that it replaces may have reset etcd, and any special advice."""
+    entries = {
+        state.name: entry
+        for state in observation.servers
+        for entry in state.history
+        if entry.record.id == attempt_id
+    }
+    markers = {marker for entry in entries.values() for marker in entry.markers}
+    is_replaced = attempt_id != attempt.id
+    if is_replaced and any(entry.is_over for entry in entries.values()):
         return
-    yield Finding(f"there is no way back, because {reason}", hint=hint)
-
-
-def _is_reset_due(states: list[NodeState]) -> bool:
-    """Return whether the nodes have got far enough for the reset to be printed, uncancelled."""
-    markers = {marker for state in states for marker in state.markers}
-    return "set-aside" in markers and "cancelled" not in markers
+    # A drill leaves no such record, and the script of release 0.4.0 undoes only its own steps.
+    has_old_script = any(
+        state.has_old_script for state in observation.list_marked(attempt.id, "record")
+    )
+    if is_replaced and (not entries or (has_old_script and "stopped" in markers)):
+        yield f"this attempt has taken over from {attempt_id}", ""
+    if any(entry.has_reset for entry in entries.values()):
+        yield f"the reset{f' of {attempt_id}' if is_replaced else ''} has begun", ""
+    for server in {entry.record.server for entry in entries.values()} - entries.keys():
+        is_reset_due = "set-aside" in markers and "cancelled" not in markers
+        if server in observation.nodes and "stopped" in markers:
+            yield f"{server} no longer has the attempt, and may have been reset", ""
+        elif is_reset_due and server not in attempt.destroyed:
+            hint = (
+                f"boot it, and add `--back={server}`\n"
+                f'if it is wiped, add `--destroyed="{server}: HOW" --authorize=NAME`'
+            )
+            yield f"{server} is off, and may have been reset", hint
 
 
 def _lacks_database(state: NodeState) -> bool:
     """Return whether an etcd server would have no database after its own is put back."""
-    was_set_aside = f"db/etcd-before-{state.record.id}/member/wal" in state.files
-    return state.node.runs_etcd and not (state.has_database or was_set_aside)
+    return state.node.runs_etcd and not state.keeps_database

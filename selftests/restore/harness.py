@@ -5,6 +5,7 @@ run, and the lab's time passes only in `pass_time`, so a whole restore is quick 
 """
 
 import asyncio
+import re
 import selectors
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -16,7 +17,7 @@ from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.lab.api.server import handle_api_request
-from rke2_acceptance.lab.components.restore.operator import run_printed_command
+from rke2_acceptance.lab.components.restore.operator import list_printed_steps, run_printed_command
 from rke2_acceptance.lab.components.restore.snapshots import build_snapshot
 from rke2_acceptance.lab.model import provision
 from rke2_acceptance.lab.model.host import LinkState
@@ -113,7 +114,12 @@ class StepResult:
     accepted: list = field(default_factory=list)
     headline: str = ""
     commands: list = field(default_factory=list)
+    steps: list = field(default_factory=list)
     rows: list = field(default_factory=list)
+
+    @property
+    def title(self):
+        return re.sub(r"^Step \d+ of about \d+: ", "", self.headline)
 
     @property
     def text(self):
@@ -123,13 +129,13 @@ class StepResult:
 class RestoreLab:
     """A cluster, a snapshot of it on the workstation, and an operator."""
 
-    def __init__(self, directory, example=None, seed=b"restore"):
+    def __init__(self, directory, example=None, seed=b"restore", nodes=4):
         self.directory = directory
         played = load_example(example) if example else None
         # The seed decides, among other things, which server is etcd's leader.
         fixed_seed = replace(Seed.load_or_create(directory), value=seed)
         with patch.object(Seed, "load_or_create", return_value=fixed_seed):
-            lab = Lab(LabSettings(directory, (), 4, Phase.G, cluster=played))
+            lab = Lab(LabSettings(directory, (), nodes, Phase.G, cluster=played))
         self.cluster = load_inventory(lab.write_inventory_only())
         self.set_limits(journal_quiet=0.0, peer_rejoin=3600.0, cluster_reset=3600.0)
         self.world = lab.world
@@ -203,6 +209,15 @@ class RestoreLab:
             assert status == 0, f"{line}\n{errors}"
         self.pass_time()
 
+    def hand_over(self, name="colleague"):
+        """Continue on another workstation, which has its own log."""
+        (self.directory / name).mkdir(mode=0o700, exist_ok=True)
+        self.workspace = Workspace(self.directory / name / "workspace")
+        self.ledger = Ledger.open(self.directory / name, self.cluster.name)
+
+    def accept(self, risk, step="next"):
+        return self.step(step, accepted={risk: "I accept it"}, authorized_by="Lead")
+
     def before(self, **options):
         defaults = {
             "snapshot": str(self.snapshot),
@@ -223,7 +238,7 @@ class RestoreLab:
         """Obey the step until it stops, has no command or prints this one. Return that result."""
         for _ in range(30):
             result = self.step(step)
-            if not result.commands or any(f".sh {until} " in line for line in result.commands):
+            if not result.commands or any(words[1] == until for words in result.steps):
                 return result
             self.obey(result)
         raise AssertionError(f"no progress: {result}")
@@ -257,6 +272,8 @@ class RestoreLab:
         for task, declared in tasks:
             if stopped.intersection(task.waits_for) or not self._run_gate(declared, run, result):
                 stopped.add(task.key)
+        for line in result.commands:
+            result.steps += list_printed_steps(line, self.directory)
         return result
 
     def _run_gate(self, declared, run, result):

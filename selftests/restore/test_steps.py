@@ -57,7 +57,7 @@ def test_an_expired_authorization_blocks_the_reset_but_no_start(lab):
     reset = lab.advance(until="reset")
     assert "expired" in lab.step("next", authorized_by="Lead", window=1e-6).failures["action"]
     lab.obey(reset)
-    assert lab.step("next").headline == f"Lift the guard and start {FIRST}."
+    assert lab.step("next").title == f"Lift the guard and start {FIRST}."
     assert lab.ledger.read().current.manual_restore_line
 
 
@@ -181,7 +181,7 @@ def test_status_advises_nothing_else_while_a_restore_is_open(lab, is_abandoned):
 def test_health_does_not_advise_starting_a_guarded_node(lab):
     lab.begin()
     lab.obey(lab.advance(until="stop"))
-    (explanation,) = examine_nodes(lab.cluster, LabClient(lab), [lab.cluster.node(AGENT)])
+    (explanation,) = examine_nodes(lab.cluster, LabClient(lab), [lab.cluster.node(SECOND)])
     assert "start guard" in explanation.examined[0]
     assert "restore status" in explanation.fix[0]
 
@@ -199,17 +199,15 @@ def test_a_rotated_token_is_replaced_but_not_an_agents_own(lab):
     lab.on(AGENT, f"echo 'token: only-for-the-agents' >> {CONFIG}")
     lab.begin()
     action = lab.advance(until="set-token")
-    (command,) = (line for line in action.commands if "set-token" in line)
-    assert f"{SECOND}.sh" in command
-    lab.obey(action)
-    assert lab.step("next").headline == "Stop the agents."
+    assert [node for node, step in action.steps if step == "set-token"] == [SECOND]
+    assert [words[1] for words in lab.advance(until="restart").steps] == ["enroll", "restart"]
 
 
 def test_a_mounted_volume_needs_its_own_acceptance(lab):
     mount = "/dev/sdb /var/lib/kubelet/pods/1/volumes/kubernetes.io~csi/data/mount ext4 rw 0 0\n"
     files = lab.world.hosts[THIRD].files
     files.add_file("/proc/mounts", files.read("/proc/mounts") + mount.encode())
-    lab.begin()
+    lab.begin(is_rollback=True)
     assert "volume mounted" in lab.advance().failures["action"]
     assert lab.step("next", accepted={"volumes": "only a cache"}, authorized_by="Lead").commands
 
@@ -218,7 +216,7 @@ def test_an_empty_cluster_never_gets_a_peer(lab):
     lab.world.faults.reset_outcome = ClusterResetOutcome.EMPTIED
     lab.begin()
     assert "an empty or another cluster" in lab.advance().failures["action"]
-    assert not lab.world.hosts[SECOND].processes
+    assert lab.world.hosts[SECOND].processes == {"kube-proxy"}
     assert lab.step("after").failures
 
 
@@ -233,7 +231,7 @@ def test_the_lead_may_start_a_fully_restored_server_and_a_failed_rejoin_stops(la
     assert f"until {SECOND} is a voting member" in lab.advance().failures["action"]
     lab.set_limits(peer_rejoin=-1.0)
     assert "4. escalate" in lab.step("next").text
-    assert not lab.world.hosts[THIRD].processes
+    assert lab.world.hosts[THIRD].processes == {"kube-proxy"}
 
 
 def test_next_waits_for_the_reset_and_stops_if_a_reboot_ends_it(lab):

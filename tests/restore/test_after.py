@@ -63,7 +63,7 @@ def test_rollback(restore: RestoreContext) -> None:
 
 @gate("complete", stop="The cluster runs, but the restore is not complete.", last=True)
 def test_complete(restore: RestoreContext) -> None:
-    """No server is left that could start with its old database."""
+    """No server could start with its old database, and every agent has been restarted."""
     restore.require(after.check_no_server_left_off)
     after.complete_attempt(restore)
 

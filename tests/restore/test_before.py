@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.restore_before
 gate = STEPS["before"].gate
-NEEDS_NODES = ["restore.before.nodes"]
 NEEDS_SNAPSHOT = ["restore.before.snapshot"]
 
 
@@ -25,9 +24,17 @@ def test_nodes(restore: RestoreContext) -> None:
     restore.require(conditions.check_nodes_accounted_for(restore.observation))
 
 
-@gate(
-    "rancher", stop="Rancher must restore the clusters that it provisions.", depends_on=NEEDS_NODES
-)
+@gate("off-majority", stop="The agents could follow the old cluster.", acceptable=True)
+def test_off_majority(restore: RestoreContext) -> None:
+    """The servers that are declared off cannot form a quorum."""
+    restore.require_unless_accepted(
+        conditions.check_off_servers_are_minority(
+            restore.cluster, restore.attempt, restore.observation.unreachable
+        )
+    )
+
+
+@gate("rancher", stop="Rancher must restore the clusters that it provisions.")
 def test_rancher(restore: RestoreContext) -> None:
     """Rancher has not provisioned the cluster."""
     restore.require(before.check_not_provisioned_by_rancher)
@@ -101,17 +108,19 @@ def test_space(restore: RestoreContext) -> None:
     restore.require(before.check_present_state_fits(restore, servers))
 
 
-@gate("setup", stop="A step would fail while the cluster is down.", depends_on=NEEDS_NODES)
+@gate("setup", stop="A step would fail while the cluster is down.")
 def test_setup(restore: RestoreContext) -> None:
-    """The steps can run on every node."""
+    """The steps can run on every node, and from this workstation."""
     nodes = [state.node for state in restore.observation.nodes.values()]
-    restore.require(restore.for_each_node(nodes, before.check_steps_can_run))
+    restore.require(
+        restore.for_each_node(nodes, before.check_steps_can_run),
+        restore.run.formatter.check_can_run(restore.attempt),
+    )
 
 
 @gate(
     "quorum",
     stop="Try to bring a majority of the servers back first.",
-    depends_on=NEEDS_SNAPSHOT,
     acceptable=True,
 )
 def test_quorum(restore: RestoreContext) -> None:
@@ -122,7 +131,6 @@ def test_quorum(restore: RestoreContext) -> None:
 @gate(
     "loss",
     stop="Nobody can weigh a loss that is not known.",
-    depends_on=["restore.before.identity"],
     acceptable=True,
 )
 def test_loss(restore: RestoreContext) -> None:

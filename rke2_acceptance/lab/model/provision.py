@@ -17,6 +17,7 @@ from rke2_acceptance.lab.components.rolls.certificates import write_certificates
 from rke2_acceptance.lab.model import unit_files
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.killall import install_killall
 from rke2_acceptance.lab.model.layout import RUNBOOK_KEEPALIVED, Layout, Machine, MachineRole
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import IssuedCertificate, Pki
@@ -462,7 +463,7 @@ def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     files.add_file(f"{machine.home}/install.sh", INSTALLER_SCRIPT, 0o755, machine.user)
     files.add_file(f"{host.data_dir}/agent/server-ca.crt", lambda: pki.server_ca.certificate, 0o600)
     files.add_file(f"{host.data_dir}/agent/client-ca.crt", lambda: pki.client_ca.certificate, 0o600)
-    files.add_binary(f"{prefix}/bin/rke2", "rke2", size=104_857_600)
-    files.add_binary(f"{prefix}/bin/rke2-killall.sh", "rke2-killall.sh", size=5_120)
+    layers.add_binary(host)
+    install_killall(host, prefix)
     for installed in list_installed_roles(host, role):
         unit_files.install_unit(world.layout, host, installed)

@@ -64,7 +64,11 @@ async def run_with_redirects(
         else:
             io.out = buffer if stream in ("1", "&") else io.out
             io.err = buffer if stream in ("2", "&") else io.err
-    rc = await body(shell, io)
+    try:
+        rc = await body(shell, io)
+    except ShellExitError:
+        flush()
+        raise
     flush()
     return rc
 

@@ -41,6 +41,7 @@ _RUNBOOK_PROGRAMS = {
     "components.cilium.tools": ("helm", "hubble"),
     "components.etcd.etcdctl": ("etcdctl",),
     "components.nodes.rke2": ("crictl", "rke2", "rke2-killall.sh"),
+    "components.nodes.runc": ("runc",),
     "components.pods.in_container": ("in-pod",),
     "components.preconditions.bastion": ("ansible-playbook",),
     "components.preconditions.tools": ("qm",),

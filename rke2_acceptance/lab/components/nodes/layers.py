@@ -54,6 +54,23 @@ def get_binary_path(host: Host) -> str:
     return f"{host.machine.paths.prefix}/bin/rke2"
 
 
+def build_binary_content(version: str) -> bytes:
+    """Return what a copy of the rke2 binary contains: a script that prints its version."""
+    return f'#!/bin/sh\necho "rke2 version {version} (c4f306e6)"\n'.encode()
+
+
+def add_binary(host: Host) -> None:
+    """Create the rke2 binary, whose content follows the installed version."""
+    entry = FileEntry(
+        FileType.FILE,
+        0o755,
+        content=lambda: build_binary_content(host.rke2.binary),
+        program="rke2",
+        size=104_857_600,
+    )
+    host.files.put(get_binary_path(host), entry)
+
+
 def list_static_pods(world: World, host: Host) -> list[str]:
     """Return the names of the node's static pods, without the node's name."""
     machine = host.machine
@@ -100,7 +117,7 @@ def extract_runtime(world: World, host: Host) -> None:
     directory = f"{host.data_dir}/data/{tag}/bin"
     if not host.files.exists(directory):
         host.files.add_binary(f"{directory}/kubectl", "kubectl", size=58_720_256)
-        for name in ("crictl", "ctr", "containerd", "kubelet"):
+        for name in ("crictl", "ctr", "containerd", "kubelet", "runc"):
             host.files.add_binary(f"{directory}/{name}", name)
     host.files.put(f"{host.data_dir}/bin", FileEntry(FileType.LINK, 0o777, target=directory))
     if host.rke2.has_new_binary:

@@ -1,0 +1,77 @@
+# Finds and ends containers through runc, which also works after RKE2 has stopped its containerd.
+# A container is known by the annotations of its bundle. A tenant's etcd has the same process name.
+CONTROL_PLANE="kube-apiserver kube-controller-manager kube-scheduler cloud-controller-manager"
+PLATFORM_NAMESPACES="kube-system|calico-system|tigera-operator|kube-flannel|cilium|cilium-system"
+PLATFORM_NAMESPACES="$PLATFORM_NAMESPACES|ingress-nginx|traefik|kube-vip|kube-vip-system|metallb-system"
+PLATFORM_PODS="kube-proxy|canal|calico|tigera-operator|flannel|kube-flannel|cilium|multus|coredns"
+PLATFORM_PODS="$PLATFORM_PODS|node-local-dns|ingress-nginx|traefik|kube-vip|metallb"
+PLATFORM_PODS="$PLATFORM_PODS|metrics-server|snapshot-controller"
+
+run_runc() { timeout 30 "$DATA_DIR/bin/runc" --root "$RUNC_ROOT" "$@"; }
+# runc fails if a container is deleted while it lists them.
+list_bundles() {
+    { BUNDLES=$(run_runc list 2>/dev/null) || BUNDLES=$(run_runc list); } &&
+        echo "$BUNDLES" | sed -n -E "s/^([^ ]+) +[0-9]+ +(running|paused) +([^ ]+).*/\\1 \\3/p"
+}
+read_annotation() {
+    grep -soE "\"io[.]kubernetes[.]cri[.]$2\": ?\"[a-z0-9.-]+\"" "$1/config.json" |
+        head -n 1 | cut -d '"' -f 4
+}
+# Prints `ID TYPE NAMESPACE/POD` for each live container in a namespace of the platform.
+list_containers() {
+    LIVE=$(list_bundles) && echo "$LIVE" | while read -r CONTAINER BUNDLE; do
+        NAMESPACE=$(read_annotation "$BUNDLE" sandbox-namespace | grep -xE "$PLATFORM_NAMESPACES")
+        [ -z "$NAMESPACE" ] || echo "$CONTAINER" "$(read_annotation "$BUNDLE" container-type)" \
+            "$NAMESPACE/$(read_annotation "$BUNDLE" sandbox-name)"
+    done
+}
+# The first argument is a number of attempts, which are a second apart. The others are the command.
+retry() {
+    ATTEMPTS=$1
+    shift
+    FAILURES=
+    until "$@" || [ "$(printf %s "$FAILURES" | wc -c)" -ge "$ATTEMPTS" ]; do
+        FAILURES=x$FAILURES
+        sleep 1
+    done
+    [ "$(printf %s "$FAILURES" | wc -c)" -lt "$ATTEMPTS" ] || "$@"
+}
+have_ended() {
+    LIVE=$(list_bundles) && ! echo "$LIVE" | grep -qE "^($(echo "$@" | tr " " "|")) "
+}
+signal_containers() {
+    SIGNAL=$1
+    shift
+    for CONTAINER in "$@"; do run_runc kill "$CONTAINER" "$SIGNAL" 2>/dev/null; done
+}
+end_containers() {
+    signal_containers TERM "$@"
+    retry 30 have_ended "$@" || {
+        signal_containers KILL "$@"
+        retry 10 have_ended "$@"
+    }
+}
+# The arguments are components. The kubelet names a static pod after its component and its node.
+end_static_pods() {
+    NAMES="kube-system/($(echo "$@" | tr " " "|"))-$NODE"
+    CONTAINERS=$(list_containers) &&
+        end_containers $(echo "$CONTAINERS" | grep -E " container $NAMES\$" | cut -d " " -f 1)
+}
+# Manifests, shims, sandboxes and mounts stay, because RKE2's own cleanup needs them.
+end_control_plane() { end_static_pods $CONTROL_PLANE && end_static_pods etcd; }
+
+# Cilium's Envoy does not watch the API, and a restart would cut the connections that it carries.
+select_platform_containers() {
+    grep -E " container [^/]+/(rke2-)?($PLATFORM_PODS)-" | grep -v /cilium-envoy-
+}
+# The argument is a file with the containers that were ended. A pod that is not in the snapshot
+# loses its sandbox instead of coming back.
+are_pods_back() {
+    CONTAINERS=$(list_containers) &&
+        MISSING_PODS=$(for POD in $(cut -d " " -f 3 "$1" | sort -u); do
+            if echo "$CONTAINERS" | grep -q " sandbox $POD\$"; then
+                COUNT=$(echo "$CONTAINERS" | grep -c " container $POD\$")
+                [ "$COUNT" -ge "$(grep -c " $POD\$" "$1")" ] || echo "$POD"
+            fi
+        done) && [ -z "$MISSING_PODS" ]
+}

@@ -85,6 +85,7 @@ def _format_json(
     summary: SnapshotSummary, findings: list[Finding], status: int, started: datetime
 ) -> str:
     """Return the same document as a run with a cluster prints."""
+    from rke2_acceptance.applylog.state.log_state import LogState
     from rke2_acceptance.monitoring.backup import add_snapshot
     from rke2_acceptance.monitoring.result import build_result
 
@@ -100,4 +101,4 @@ def _format_json(
         seconds=0.0,
     )
     result = build_result({record.key: record}, cluster=None, exit_code=status, started=started)
-    return json.dumps(msgspec.to_builtins(add_snapshot(result, [record])), indent=2)
+    return json.dumps(msgspec.to_builtins(add_snapshot(result, [record], LogState())), indent=2)

@@ -5,6 +5,7 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
+import json
 from typing import Final
 
 from rke2_acceptance.cli.arguments import has_option, select_options, split_positional
@@ -18,7 +19,8 @@ from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
 
 _DESCRIPTION: Final = (
     "Gate the restore of an etcd snapshot, or the rollback of an upgrade. The suite observes the "
-    "nodes, and you run the commands that it prints.\n"
+    "nodes, and you run the one command that it prints for each action. All steps of a "
+    "restore share one report.\n"
     "Exit status: 0 do what was printed; 1 do not go on; 2 interrupted; "
     "3 the log cannot be written; 4 refused."
 )
@@ -41,15 +43,24 @@ _HELP_OF_SHARED_OPTIONS: Final = {
 
 def describe(step: str | None) -> Help:
     """Return the help of one step, or of the whole command."""
-    own = (*OPTIONS_BY_STEP[step], "--authorize", "--window") if step and step != "status" else ()
+    shared = ("--format",) if step == "status" else ("--authorize", "--window")
+    own = (*OPTIONS_BY_STEP[step], *shared) if step else ()
     options = select_options(*own, *_TARGET_OPTIONS, *(SUDO_OPTIONS if step else ()))
     for name in options.keys() & _HELP_OF_SHARED_OPTIONS.keys():
         options[name] = options[name] | {"help": _HELP_OF_SHARED_OPTIONS[name]}
+    if step == "status":
+        options["--print-schema"] = {"action": "store_true", "help": "print the JSON Schema"}
     return Help(f"restore {step or 'STEP'} [OPTIONS]", _DESCRIPTION, options, steps=RESTORE_STEPS)
 
 
 def main(arguments: list[str]) -> int:
     """Run a step of a restore, and return the exit status."""
+    if "--print-schema" in arguments:
+        from rke2_acceptance.monitoring.restore import RestoreResult
+        from rke2_acceptance.monitoring.result import build_schema
+
+        print(json.dumps(build_schema(RestoreResult), indent=2))
+        return 0
     words, options = split_positional(arguments)
     steps = f"The steps are {', '.join(RESTORE_STEPS)}."
     if not words:

@@ -38,8 +38,10 @@ class RunKind:
             and the rows of its card.
         build_cards: A function that takes the records of a complete run and the log, and returns
             all of its cards, whether it passed or not.
-        extend_json: A function that takes the `Result` and the records, and returns what
+        extend_json: A function that takes the `Result`, the records and the log, and returns what
             `--format=json` prints.
+        write_report: A function that takes the log's directory, the run's id, the log and the run's
+            page. It writes a report that several runs share, and returns its path.
         template: A template whose macro `section(record)` presents a record in the report. It
             gets every record, because a roll's gate may have the same facts, and skips the others.
         hidden_facts: The facts that the evidence leaves out, because that template presents them.
@@ -56,6 +58,7 @@ class RunKind:
     summarize: str | None = None
     build_cards: str | None = None
     extend_json: str | None = None
+    write_report: str | None = None
     template: str | None = None
     hidden_facts: tuple[str, ...] = ()
     findings_name_subject: bool = False
@@ -126,7 +129,9 @@ RUN_KINDS: Final = (
         plugin="session.restore.plugin",
         plan="restore.plan:plan_restore_step",
         build_cards="report.restore:build_restore_cards",
-        hidden_facts=("commands", "headline", "rows"),
+        extend_json="monitoring.restore:add_restore",
+        write_report="report.pages.render:write_restore_report",
+        hidden_facts=("commands", "headline", "progress", "rows"),
     ),
 )
 

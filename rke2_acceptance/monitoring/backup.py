@@ -4,6 +4,7 @@ import msgspec
 
 from rke2_acceptance.applylog.backup import SnapshotSummary, get_snapshot_summary
 from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.monitoring.result import Result
 
 
@@ -13,7 +14,7 @@ class BackupResult(Result):
     snapshot: SnapshotSummary | None = None
 
 
-def add_snapshot(result: Result, records: list[GateRecord]) -> BackupResult:
+def add_snapshot(result: Result, records: list[GateRecord], _log: LogState) -> BackupResult:
     """Return the result with the summary of the snapshot that was verified."""
     summary = get_snapshot_summary(records[0].facts) if records else None
     return BackupResult(**msgspec.structs.asdict(result), snapshot=summary)

@@ -6,6 +6,7 @@ import msgspec
 
 from rke2_acceptance.applylog.network import Matrix, get_matrix
 from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.monitoring.result import Result, build_schema
 
 
@@ -20,7 +21,7 @@ def build_network_schema() -> dict[str, Any]:
     return build_schema(NetworkResult)
 
 
-def add_matrix(result: Result, records: list[GateRecord]) -> NetworkResult:
+def add_matrix(result: Result, records: list[GateRecord], _log: LogState) -> NetworkResult:
     """Return the result with the matrix of the network test's record."""
     return NetworkResult(
         **msgspec.structs.asdict(result), matrix=get_matrix(records[0]) if records else None

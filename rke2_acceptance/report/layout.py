@@ -27,7 +27,7 @@ _WIDE_LABELS: Final = frozenset(
 # A line for known_hosts, or the command that appends one.
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")
 # A command that a restore prints.
-_SSH_COMMAND = re.compile(r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*|sh .*\.sh'?")
+_SSH_COMMAND = re.compile(r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*|(ba)?sh .*\.sh'?")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
 _WORD = re.compile(r"\S*`[^`]{1,2000}`\S*|\S+")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.escaping import escape_invisible_and_newlines, to_single_line
 from rke2_acceptance.applylog.restore import ACCEPTED, COMMANDS, HEADLINE, ROWS
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.advice import add_target_options, get_last_target_options
@@ -50,7 +50,7 @@ def _build_permission_card(records: Sequence[GateRecord]) -> Card:
         if commands := as_list(record.facts.get(COMMANDS)):
             rows["run"] = [
                 "on this workstation:",
-                *(to_single_line(str(line)) for line in commands),
+                *(escape_invisible_and_newlines(str(line)) for line in commands),
             ]
     if "next" in rows:
         rows["next"] = rows.pop("next")
@@ -80,5 +80,8 @@ def _add_rows(rows: dict[str, list[str]], records: Iterable[GateRecord]) -> None
     for record in records:
         for entry in as_list(record.facts.get(ROWS)):
             match entry:
+                case ["next", str(command)]:
+                    # A path in a command may have several spaces in a row.
+                    rows.setdefault("next", []).append(escape_invisible_and_newlines(command))
                 case [str(label), str(line)]:
                     rows.setdefault(to_single_line(label), []).append(to_single_line(line))

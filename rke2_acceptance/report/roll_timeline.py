@@ -56,7 +56,7 @@ class Bar(NamedTuple):
     width: float
 
 
-class _TimeAxis:
+class TimeAxis:
     """Maps times to positions.
 
     Attributes:
@@ -127,7 +127,7 @@ class RollTimeline:
     def __init__(self, logged: LoggedRoll, roll: Roll) -> None:
         self._logged, self._roll = logged, roll
         periods = [period for periods in logged.periods.values() for period in periods]
-        self.axis = _TimeAxis(
+        self.axis = TimeAxis(
             [
                 *(event.at for event in roll.events),
                 *(at for period in periods for at in (period.start, period.end)),

@@ -27,6 +27,7 @@ from rke2_acceptance.applylog.record import (
 from rke2_acceptance.applylog.restore import OPEN_RESTORE
 from rke2_acceptance.applylog.state import checkpoint, history
 from rke2_acceptance.applylog.state.drills import SUCCESS_OUTCOMES, UndoTracker, parse_steps
+from rke2_acceptance.applylog.state.restores import RestoreHistory
 from rke2_acceptance.applylog.state.rolls import RollHistory
 from rke2_acceptance.applylog.state.valid_records import ValidRecords
 from rke2_acceptance.inventory.parts import Part
@@ -190,6 +191,7 @@ class LogState:
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
         self.checks: dict[str, GateRecord] = {}
         self.rolls = RollHistory()
+        self.restores = RestoreHistory()
         self.open_restore = ""  # the id of the gated restore that has not ended
         self.written_inventory: Path | None = None  # what `init` wrote; only `status` sets it
         self._cluster: LoggedCluster | None = None
@@ -229,6 +231,7 @@ class LogState:
         if line.kind is LineKind.STEP:
             self.rolls.add_events(line)
             self.open_restore = str(line.fields.get(OPEN_RESTORE, self.open_restore))
+        self.restores.add_line(line)
         self.current.add_line(line, record)
         self.historical.add_line(line, record)
         self.undo_tracker.add_line(line, record, self.current.identity)

@@ -25,7 +25,7 @@ from rke2_acceptance.gates import find_gate
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.run_kinds import RUN_KINDS, find_run_kind
 from rke2_acceptance.inventory.text import format_count, format_duration, shorten
-from rke2_acceptance.report import advice, network, run_summary
+from rke2_acceptance.report import advice, network, restore_summary, run_summary
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.backup import describe_snapshot
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
@@ -101,7 +101,7 @@ def insert_head_tags(page: str, head: LogHead) -> str:
 
 def split_text_and_commands(text: str) -> list[str]:
     """Split a line of advice into alternating pieces of prose and commands, starting with prose."""
-    if is_suite_command(text) or re.fullmatch(r"kubectl [^`;,]+", text):
+    if is_suite_command(text) or re.fullmatch(r"kubectl [^`;,]+|bash .+\.sh'?", text):
         return ["", text]
     match = re.fullmatch(r"(on [^:]+: |[^`]+[:?] (?=kubectl [^;,]+$))([^`]+)", text)
     return list(match.groups()) if match else text.split("`")
@@ -146,6 +146,7 @@ def get_jinja_environment() -> jinja2.Environment:
     for helper in (
         anchors,
         network,
+        restore_summary,
         run_summary,
         describe,
         drills,
@@ -227,6 +228,7 @@ def _build_run_variables(
         "left_out": describe_left_out(graph, left_out),
         "is_roll_run": run in log.rolls.runs,
         "logged_roll": logged_roll,
+        "restore": log.restores.by_run.get(run),
         "done": gate_status.compute_done_progress(log),
     }
 
@@ -268,7 +270,7 @@ def render_log_page(
         step=step,
         rolls=rolls,
         open_roll=open_roll,
-        is_complete=not open_roll
+        is_complete=not (open_roll or log.open_restore)
         and (is_last_roll_complete if log.has_only_rolls else done.complete),
         unlisted_records=[
             record for key, record in log.latest_records.items() if key not in listed_keys

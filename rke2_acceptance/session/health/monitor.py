@@ -23,6 +23,8 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.private_directory import write_all
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.inventory.exhaustion import LostOutput
 from rke2_acceptance.inventory.run_kinds import list_selected_kinds, load_function
 from rke2_acceptance.monitoring import state
 from rke2_acceptance.monitoring.publish import Publisher
@@ -30,7 +32,7 @@ from rke2_acceptance.monitoring.result import Result, build_result
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.health import settings
-from rke2_acceptance.session.output.run_summary import redact_record
+from rke2_acceptance.session.output.run_summary import get_run_summary, redact_record
 from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, ROLL_REQUEST, RUN, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
@@ -231,7 +233,7 @@ class Monitor:
             started=self._started,
             error=to_single_line(redact(error)) if error else None,
             run=run.ledger.run if run else None,
-            are_gates=ROLL_REQUEST in stash,
+            are_gates=ROLL_REQUEST in stash or any(kind.build_cards for kind in self._kinds),
             left_out=stash.get(settings.LEFT_OUT_CHECKS, {}),
             report=report if report and Path(report).is_file() else None,
             notes=[to_single_line(redact(note)) for note in notes],
@@ -239,11 +241,14 @@ class Monitor:
         for kind in self._kinds:
             if kind.extend_json:
                 own_records = [record for key, record in records.items() if kind.owns(key)]
-                result = load_function(kind.extend_json)(result, own_records)
+                log = get_run_summary(self._config).log if run else LogState()
+                result = load_function(kind.extend_json)(result, own_records, log)
         return result
 
 
 def _write(descriptor: int, content: bytes) -> None:
     """Write to a descriptor whose reader may be gone."""
-    with suppress(OSError):
+    try:
         write_all(descriptor, content)
+    except OSError as error:
+        LostOutput.record(error)

@@ -25,7 +25,7 @@ from rke2_acceptance.session.rolls.options import parse_marker
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
 LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()
 """The reason why each selected check that does not apply to the cluster was left out, by id."""
-_ROLL_STEP_OPTIONS: Final = {"upgrade_check": ("--format", "--fail-on")}
+_STEP_OPTIONS: Final = {"upgrade_check": ("--format", "--fail-on"), "restore_status": ("--format",)}
 _HEALTH_MARKER: Final = re.compile(r"(?<!not )\bhealth\b")
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,5})([smh]?)")
 _SECONDS_PER_UNIT: Final = {"": 1, "s": 1, "m": 60, "h": 3600}
@@ -55,7 +55,7 @@ def list_accepted_options(config: pytest.Config) -> list[str]:
     if selects_health(config):
         return list(HEALTH_OPTIONS)
     markexpr = config.option.markexpr
-    return [*list_shared_options(markexpr), *_ROLL_STEP_OPTIONS.get(markexpr.strip(), ())]
+    return [*list_shared_options(markexpr), *_STEP_OPTIONS.get(markexpr.strip(), ())]
 
 
 def unify_json_options(config: pytest.Config) -> None:
@@ -142,5 +142,5 @@ def _list_commands_with(option: str) -> str:
     """Return the commands that take a health option, as text."""
     markers = ["health"]
     markers += (marker for kind in RUN_KINDS if option in kind.options for marker in kind.markers)
-    markers += (marker for marker, names in _ROLL_STEP_OPTIONS.items() if option in names)
+    markers += (marker for marker, names in _STEP_OPTIONS.items() if option in names)
     return ", ".join(f"`{marker.replace('_', ' ')}`" for marker in markers)

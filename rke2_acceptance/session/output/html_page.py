@@ -20,7 +20,7 @@ from pytest_metadata.plugin import metadata_key  # type: ignore[import-untyped]
 from rke2_acceptance.applylog.describe import format_value
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.inventory.health_checks import are_all_health_checks
-from rke2_acceptance.inventory.run_kinds import find_run_kind
+from rke2_acceptance.inventory.run_kinds import find_run_kind, load_function
 from rke2_acceptance.report.health.overview import describe_cluster
 from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.pages import render, templating
@@ -28,10 +28,11 @@ from rke2_acceptance.report.pages.evidence import escape_html
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST, RUN
-from rke2_acceptance.session.target import expand_path
+from rke2_acceptance.session.target import DEFAULT_REPORT, expand_path
 
 if TYPE_CHECKING:
     from collections.abc import Generator
+    from pathlib import Path
 
     from rke2_acceptance.session.output.html_rows import ResultRowsPlugin
     from rke2_acceptance.session.run import Run
@@ -86,6 +87,13 @@ class ReportPagePlugin:
     def finish_page(self, run: Run) -> None:
         """Complete the file that pytest-html has just written."""
         page = self._path.read_text("utf-8")
+        kind = find_run_kind(key for _, _, key in run.selected)
+        if kind and kind.write_report:
+            path = self._write_shared_report(run, kind.write_report, page)
+            if DEFAULT_REPORT in self._config.stash:
+                self._path.unlink()
+                self._config.option.htmlpath = str(path)
+                return
         if self._is_gate_run(run):
             page = templating.insert_head_tags(page, run.ledger.head)
         else:
@@ -95,6 +103,13 @@ class ReportPagePlugin:
         else:
             self._path.write_text(page, encoding="utf-8")
             self._path.chmod(0o600)
+
+    def _write_shared_report(self, run: Run, writer: str, original: str) -> Path:
+        """Update the report that this run shares with others of its kind, and return its path."""
+        context = self._build_context(run) | {"log_directory": ""}
+        page = templating.render_run_page(data=_PYTEST_HTML_DATA.findall(original), **context)
+        path: Path = load_function(writer)(run.ledger.folder, run.ledger.run, context["log"], page)
+        return path
 
     def _is_gate_run(self, run: Run) -> bool:
         """Return whether the run is neither a roll, a health run nor of a `RunKind`."""

@@ -8,6 +8,7 @@ from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.protocol import ApiResponse, build_failure_response
 from rke2_acceptance.lab.components.etcd.listeners import serves_metrics_at
 from rke2_acceptance.lab.components.health.tools import render_etcd_health, render_etcd_metrics
+from rke2_acceptance.lab.components.rolls.installer import RELEASES_URL, download_release_file
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import parse_client_identity
@@ -33,12 +34,14 @@ async def curl(call: Invocation) -> int:
         "-s|--silent|--no-progress-meter -S|--show-error -k|--insecure -f|--fail --fail-with-body "
         "-I|--head -i|--include -L -g -v --http1.1",
         "-m|--max-time --connect-timeout --noproxy --cacert --cert|-E --key -w|--write-out "
-        "-o|--output -H|--header -X|--request",
+        "-o|--output -H|--header -X|--request --speed-limit --speed-time",
         "curl: option {flag}: is unknown" + _HELP_HINT,
         2,
     )
     if not options.positional:
         return call.fail("curl: (2) no URL specified" + _HELP_HINT, 2)
+    if options.positional[0].startswith(RELEASES_URL) and "-o" in options:
+        return download_release_file(call, options.positional[0], options.values["-o"])
     code = 0
     try:
         response = await _fetch(call, options, options.positional[0])

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from gzip import decompress
 from itertools import pairwise, takewhile
 
+from rke2_acceptance.lab.components.rolls.installer import activate_moved_binary
 from rke2_acceptance.lab.model.filesystem import (
     IS_A_DIRECTORY,
     NO_SUCH_FILE,
@@ -380,6 +381,7 @@ async def mv(call: Invocation) -> int:
             if files.list_directory(destination):
                 raise FileError(destination, "Directory not empty")
         files.move(real, destination)
+        activate_moved_binary(call, destination)
     return call.rc
 
 

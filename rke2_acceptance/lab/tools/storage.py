@@ -55,8 +55,11 @@ def _write_dd_output(call: Invocation, target: str | None, content: bytes) -> No
 
 
 async def tar(call: Invocation) -> None:
-    """Emulate `tar [-h] -c -f ARCHIVE -C DIRECTORY NAME`, for regular files only."""
-    options = call.parse_options("-c -h", "-f -C", rc=2)
+    """Emulate `tar [-h] -c -f ARCHIVE -C DIRECTORY NAME` and `tar -x -z -O -f ARCHIVE NAME`."""
+    options = call.parse_options("-c -h -x -z -O", "-f -C", rc=2)
+    if options.values.keys() == {"-x", "-z", "-O", "-f"} and len(options.positional) == 1:
+        _print_member(call, options.values["-f"], options.positional[0])
+        return
     if {"-c", "-f", "-C"} - options.values.keys() or len(options.positional) != 1:
         raise UsageError("tar: the lab knows only `-c -f ARCHIVE -C DIRECTORY NAME`", 2)
     directory = call.make_absolute(options.values["-C"])
@@ -72,6 +75,16 @@ async def tar(call: Invocation) -> None:
                     archive.addfile(member, io.BytesIO(content))
         target = call.make_absolute(options.values["-f"])
         call.files.write(target, buffer.getvalue(), call.user, mode=0o666 & ~call.shell.umask)
+
+
+def _print_member(call: Invocation, path: str, name: str) -> None:
+    """Write one file of a compressed archive to stdout."""
+    try:
+        with tarfile.open(fileobj=io.BytesIO(call.read_file(path)), mode="r:gz") as archive:
+            member = archive.extractfile(name)
+            call.write(member.read() if member else b"")
+    except (FileError, KeyError, tarfile.TarError):
+        call.fail(f"tar: {name}: Not found in archive", 2)
 
 
 async def df(call: Invocation) -> None:

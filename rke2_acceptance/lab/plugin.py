@@ -1,16 +1,18 @@
 """The `--lab` option, which starts the embedded lab and applies phases as an operator would."""
 
-import json
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.lab.child_process import LabProcess
+from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
+from rke2_acceptance.lab.restore_rehearsal import RestoreRehearsal
 from rke2_acceptance.rolls.state import Roll
 
 _LAB_PROCESS_KEY: pytest.StashKey[LabProcess] = pytest.StashKey()
+_REHEARSAL_KEY: pytest.StashKey[RestoreRehearsal] = pytest.StashKey()
 _USAGE_EXIT_CODE = 4
 
 
@@ -30,8 +32,6 @@ def pytest_configure(config: pytest.Config) -> None:
     )
     if any(getattr(option, name, None) for name in listing_options):
         return
-    from rke2_acceptance.lab.child_process import LabProcess, LabProcessError  # noqa: PLC0415
-
     arguments = [
         f"--reports={option.reports}",
         f"--rtt={option.lab_rtt or '0ms'}",
@@ -48,8 +48,11 @@ def pytest_configure(config: pytest.Config) -> None:
             # --plan connects to nothing, so it needs only the inventory.
             inventory = LabProcess.write_inventory_only(arguments)
         else:
-            config.stash[_LAB_PROCESS_KEY] = LabProcess.start(arguments)
-            inventory = config.stash[_LAB_PROCESS_KEY].inventory
+            child = LabProcess.start(arguments)
+            config.stash[_LAB_PROCESS_KEY] = child
+            config.stash[_REHEARSAL_KEY] = RestoreRehearsal(child)
+            config.stash[_REHEARSAL_KEY].resume_if_open()
+            inventory = child.inventory
     except LabProcessError as error:
         pytest.exit(f"the lab did not start: {error}", returncode=_USAGE_EXIT_CODE)
     option.inventory = str(inventory)
@@ -62,7 +65,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(specname="rke2_phase_starting", optionalhook=True)
 def pytest_rke2_phase_starting(config: pytest.Config, phase: str) -> None:
     """Apply the phase in the lab, as the operator would have done by now."""
-    if child := config.stash.get(_LAB_PROCESS_KEY, None):
+    if child := _get_lab_unless_restoring(config):
         child.apply_phase(phase)
 
 
@@ -71,7 +74,7 @@ def pytest_rke2_roll_step_starting(
     config: pytest.Config, step: str, roll: Roll, node: str | None
 ) -> None:
     """Take the snapshot or change the node in the lab, as the operator would have done by now."""
-    if child := config.stash.get(_LAB_PROCESS_KEY, None):
+    if child := _get_lab_unless_restoring(config):
         is_authorized = bool(getattr(config.option, "authorize", None))
         child.start_roll_step(step, roll, node, authorized=is_authorized)
 
@@ -81,33 +84,24 @@ def pytest_rke2_restore_step_starting(
     config: pytest.Config, directory: Path, snapshot: str | None, is_new: bool
 ) -> None:
     """Bring the new lab to where the printed commands have taken the previous ones."""
-    if not (child := config.stash.get(_LAB_PROCESS_KEY, None)):
-        return
-    child.apply_phase("checks")
-    if snapshot is not None:
-        child.send({"restore-files": str(directory), "snapshot": snapshot}, "the snapshot")
-    path = _get_printed_commands_path(child)
-    if is_new:
-        path.unlink(missing_ok=True)
-    # The replay counts the failures again.
-    for record in directory.glob("failure-*"):
-        record.unlink(missing_ok=True)
-    for line in path.read_text("utf-8").splitlines() if path.exists() else ():
-        child.send(json.loads(line), "the printed commands")
+    if rehearsal := config.stash.get(_REHEARSAL_KEY, None):
+        try:
+            rehearsal.start_step(directory, snapshot, is_new=is_new)
+        except LabProcessError as error:
+            raise pytest.UsageError(str(error)) from None
 
 
 @pytest.hookimpl(specname="rke2_restore_step_passed", optionalhook=True)
 def pytest_rke2_restore_step_passed(config: pytest.Config, commands: list[str]) -> None:
     """Keep the printed commands for the lab's operator, who runs them before the next step."""
-    if commands and (child := config.stash.get(_LAB_PROCESS_KEY, None)):
-        message = {"restore-commands": commands, "directory": str(Path.cwd())}
-        with _get_printed_commands_path(child).open("a", encoding="utf-8") as file:
-            print(json.dumps(message), file=file)
+    if commands and (rehearsal := config.stash.get(_REHEARSAL_KEY, None)):
+        rehearsal.add_action(commands)
 
 
-def _get_printed_commands_path(child: LabProcess) -> Path:
-    """Return the file in the state directory, which has the lab's `runs/RUN/inventory.yaml`."""
-    return child.inventory.parents[2] / "restore-commands.jsonl"
+def _get_lab_unless_restoring(config: pytest.Config) -> LabProcess | None:
+    """Return the lab, unless a restore is open, during which its operator changes nothing else."""
+    rehearsal = config.stash.get(_REHEARSAL_KEY, None)
+    return None if rehearsal and rehearsal.is_open else config.stash.get(_LAB_PROCESS_KEY, None)
 
 
 @pytest.hookimpl(trylast=True)
@@ -115,4 +109,6 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     """Stop the lab after all other plugins have finished with it, and print its warnings."""
     if child := config.stash.get(_LAB_PROCESS_KEY, None):
         del config.stash[_LAB_PROCESS_KEY]
+        with suppress(LabProcessError):
+            config.stash[_REHEARSAL_KEY].close()
         sys.stderr.writelines(f"{warning}\n" for warning in child.stop())

@@ -216,12 +216,7 @@ def _summarize_errors(errors: str) -> str:
 
 def _get_default_input(step: str, attempt: Attempt) -> str:
     """Return the attempt's file that a step reads, or an empty string."""
-    return {
-        "upload": attempt.snapshot_file,
-        "set-token": attempt.token_file,
-        "install": attempt.installer_file,
-        "reinstall": attempt.installer_file,
-    }.get(step, "")
+    return {"upload": attempt.snapshot_file, "set-token": attempt.token_file}.get(step, "")
 
 
 def _choose_reader(step: str, input_file: str, attempt: Attempt) -> str:

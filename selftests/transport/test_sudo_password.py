@@ -125,6 +125,15 @@ def test_discovered_nodes_get_the_password_only_if_confirmed(tmp_path, answer):
         assert_no_response(other, "you have not confirmed")
 
 
+def test_a_list_of_hosts_also_restricts_an_inventory(tmp_path):
+    password = SudoPassword(PASSWORD, confirmed_hosts=[SERVERS[1]])
+    with serve_hardened_lab(tmp_path, "sudo-asks") as connect:
+        other, named, _ = run_on_servers(connect(password), "sudo -n true")
+    assert named.rc == 0
+    assert_no_response(other, "you have not confirmed")
+    assert list(filter(password.is_required_on, SERVERS)) == [SERVERS[1]]
+
+
 @pytest.mark.parametrize(
     ("content", "mode", "message"),
     [

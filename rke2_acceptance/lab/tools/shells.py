@@ -78,13 +78,13 @@ async def sudo(call: Invocation) -> int:
     flags = "-n|--non-interactive -E -H -S -i -l -v -k"
     usage = "\nusage: sudo -h | -K | -k | -V"
     options = call.parse_options(
-        flags, "-u|--user", INVALID_OPTION_TEMPLATE + usage, stop_at_first=True
+        flags, "-u|--user -p", INVALID_OPTION_TEMPLATE + usage, stop_at_first=True
     )
     user = options.get("-u") or "root"
     arguments = options.positional
     needs_password = not call.host.sudo and call.user != "root"
     if needs_password and "-S" in options:
-        password = (await call.streams.stdin.read()).decode(errors="replace").partition("\n")[0]
+        password = (await call.streams.stdin.read_line()).decode(errors="replace").rstrip("\n")
         if not password or password != call.host.sudo_password:
             return call.fail("sudo: 1 incorrect password attempt")
     elif needs_password:

@@ -145,7 +145,7 @@ def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
     if (path := invocation.get_ssh_config(config)) and not os.access(path, os.R_OK):
         yield f"--ssh-config: {path} does not exist or cannot be read"
     if option.ssh is None:
-        for name in filter(config.getoption, ("forget", "write_inventory", "sudo_password_hosts")):
+        for name in filter(config.getoption, ("forget", "write_inventory")):
             yield f"{format_option_name(name)} needs --ssh=HOST"
         return
     if not _SSH_HOST_PATTERN.fullmatch(option.ssh):

@@ -128,7 +128,7 @@ class SudoPassword:
 
         Args:
             password: The password, without a line end.
-            confirmed_hosts: The names of the only nodes, besides that of `--ssh`, that may receive it.
+            confirmed_hosts: The only hosts, besides that of `--ssh`, that may receive it.
             confirm: Asks the operator whether further discovered nodes may receive it.
             on_refusal: Called with the name of a host that has refused it.
             retry_advice: What the operator should do after a refusal.

@@ -1,9 +1,8 @@
-"""The lab's operator during a restore, who runs the commands that the suite has printed.
-
-Every step of a rehearsal has a new lab, which first runs the commands of all earlier steps again.
-"""
+"""The lab's operator during a restore, who runs the commands that the suite has printed."""
 
 import asyncio
+import json
+import os
 import re
 import shlex
 import zipfile
@@ -24,6 +23,7 @@ from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
 from rke2_acceptance.restore.action_file import ActionFile, FailureRecord, RemoteCommand
+from rke2_acceptance.restore.scripts import STATE_DIR
 
 # A reset or a start that takes longer is stuck, which is for the gates to find out.
 _SETTLE_SECONDS = 3.0
@@ -123,8 +123,11 @@ def _record_result(path: Path, status: int, errors: str) -> None:
 
 def _write_private_file(path: Path, content: bytes) -> None:
     """Write a file on the workstation that only its owner can read."""
-    path.touch(0o600)
-    path.write_bytes(content)
+    # Another lab may be reading the file.
+    draft = path.with_name(f".{path.name}.{os.getpid()}")
+    draft.touch(0o600)
+    draft.write_bytes(content)
+    draft.replace(path)
 
 
 @control_line("restore-commands")
@@ -186,3 +189,34 @@ async def _provide_files(world: World, message: dict[str, Any]) -> None:
                 )
     if wanted == "rehearsal" and not (directory / wanted).exists():
         _write_private_file(directory / wanted, build_snapshot(world, world.etcd[0]))
+
+
+@control_line("restore-save")
+async def _save_state(world: World, message: dict[str, Any]) -> None:
+    """Store whether the restore is open, and the files that no printed command has written."""
+    state = {
+        "actions": message["actions"],
+        "is_open": any(map(_has_guard, world.hosts.values())),
+        "files": {name: _read_shared_files(host) for name, host in world.hosts.items()},
+    }
+    _write_private_file(Path(message["restore-save"]), json.dumps(state).encode())
+
+
+@control_line("restore-load")
+async def _load_state(world: World, message: dict[str, Any]) -> None:
+    """Put the files that an earlier lab has stored back on the hosts."""
+    for name, host in world.hosts.items():
+        for path, text in message["restore-load"].get(name, {}).items():
+            host.files.add_file(path, text.encode(), 0o600)
+
+
+def _has_guard(host: Host) -> bool:
+    """Return whether the host has a guard from a restore."""
+    unit = layers.get_rke2_unit(host)
+    return host.files.exists(f"/etc/systemd/system/{unit}.d/91-rke2-restore.conf")
+
+
+def _read_shared_files(host: Host) -> dict[str, str]:
+    """Return the statements that the suite keeps on the host, by path."""
+    paths = (f"{STATE_DIR}/{name}/shared.json" for name in host.files.list_directory(STATE_DIR))
+    return {path: host.files.read(path).decode() for path in paths if host.files.exists(path)}

@@ -12,7 +12,7 @@ from rke2_acceptance.queries.findings import Findings, format_findings, require_
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.parts import Part
     from rke2_acceptance.queries.requests import Client
 
@@ -35,7 +35,7 @@ class _Context(Protocol):
         ...
 
 
-def _raise_not_configured(_cluster: Cluster, _client: Client) -> Findings:
+def _raise_not_configured(_cluster: Cluster, _client: Client, *_nodes: Node) -> Findings:
     """Raise InconclusiveError because the drill has no health check."""
     raise InconclusiveError("no health check is configured for this drill")
 
@@ -47,10 +47,14 @@ class HealthChecks:
     Attributes:
         check_health: Returns findings unless the control-plane nodes are healthy.
         check_only_control_planes: Returns findings if the cluster has more than its control plane.
+        check_no_restore_guard: Returns findings if the node has the guard of a restore.
+        check_killall: Returns findings if the node's `rke2-killall.sh` could delete RKE2's data.
     """
 
     check_health: Callable[[Cluster, Client], Findings] = _raise_not_configured
     check_only_control_planes: Callable[[Cluster, Client], Findings] = _raise_not_configured
+    check_no_restore_guard: Callable[[Cluster, Client, Node], Findings] = _raise_not_configured
+    check_killall: Callable[[Cluster, Client, Node], Findings] = _raise_not_configured
 
 
 def require_healthy(

@@ -10,6 +10,7 @@ import itertools
 import time
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from operator import not_
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.drills.authorization import Authorization
     from rke2_acceptance.drills.locks import DrillLocks
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.requests import Client, HostCommand
 
@@ -98,6 +99,33 @@ class ReadOnlyContext:
         if findings := self.evaluate(
             lambda: self.checks.check_only_control_planes(self.cluster, self.client)
         ):
+            raise DrillRefusedError(format_findings(findings))
+
+    def require_no_restore_guard(self, *nodes: Node) -> None:
+        """Check that no restore would keep RKE2 from starting again on these nodes.
+
+        Raises:
+            DrillRefusedError: One of the nodes has the start guard of a restore.
+            InconclusiveError: None was found, but a node could not be queried.
+        """
+        self._refuse_on_findings(self.checks.check_no_restore_guard, nodes)
+
+    def require_safe_killall(self, node: Node, command: str) -> None:
+        """Check that a command does not run an `rke2-killall.sh` that could delete RKE2's data.
+
+        Raises:
+            DrillRefusedError: The command names that script, and the node's script is not safe.
+            InconclusiveError: The node could not be queried.
+        """
+        if "rke2-killall" in command:
+            self._refuse_on_findings(self.checks.check_killall, [node])
+
+    def _refuse_on_findings(
+        self, check: Callable[[Cluster, Client, Node], Findings], nodes: Iterable[Node]
+    ) -> None:
+        """Run the check for each node, and raise `DrillRefusedError` if there are findings."""
+        checks = [partial(check, self.cluster, self.client, node) for node in nodes]
+        if findings := self.evaluate(lambda: check_all(*checks)):
             raise DrillRefusedError(format_findings(findings))
 
     @property

@@ -21,7 +21,7 @@ from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.host.machine import BOOT_ID_PATH, Machines
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Sequence
 
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.step import Step
@@ -67,8 +67,8 @@ def _read_own_boot_id() -> str | None:
     return None
 
 
-def require_safe_steps(context: DrillContext, steps: Iterable[Step]) -> None:
-    """Refuse the drill if a step stops a server or reboots a node that is indispensable."""
+def require_safe_steps(context: DrillContext, steps: Sequence[Step]) -> None:
+    """Refuse the drill if a step could delete RKE2's data or takes down an indispensable node."""
     cluster = context.cluster
     # A plan's placeholder stands for a node that is only chosen, and checked, in the real run.
     for step in (step for step in steps if step.node in cluster.nodes):
@@ -78,3 +78,5 @@ def require_safe_steps(context: DrillContext, steps: Iterable[Step]) -> None:
             refuse_if(find_reason_not_to_stop(step.node, cluster))
         if reboots:
             require_safe_to_reboot(context, step.node)
+    for step in steps:
+        context.require_safe_killall(step.node, step.argv)

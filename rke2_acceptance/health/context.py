@@ -19,6 +19,7 @@ from rke2_acceptance.applylog.health.history import (
 )
 from rke2_acceptance.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
 from rke2_acceptance.health import policy, removed_parts, rolls
+from rke2_acceptance.health.restores import defer_to_restore
 from rke2_acceptance.health.sandboxes import attribute_to_cni
 from rke2_acceptance.health.scaling import excuse_scaling
 from rke2_acceptance.health.skipped import excuse_skipped
@@ -302,6 +303,7 @@ class HealthContext(Context):
         findings = [policy.attribute_to_outage(finding, self.cluster) for finding in findings]
         findings = [policy.adapt_commands(finding, self.cluster) for finding in findings]
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
+        findings = [defer_to_restore(finding, self) for finding in findings]
         findings = [excuse_skipped(finding, self.skipped, self.roll) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]
         if find_check(self.check):

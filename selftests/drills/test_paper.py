@@ -134,7 +134,7 @@ def test_an_undo_is_planned_beside_what_it_undoes():
         context.change(build_server_start_step(CP02, CLUSTER), recovering=True)
 
     with context.undo_on_error(undo, "it fails"):
-        context.change_all(build_server_stop_steps(CP02, CLUSTER))
+        context.change_all(build_server_stop_steps(CP02, context))
     context.change(build_server_start_step(CP02, CLUSTER))
     changes = [entry for entry in entries(client) if entry.change]
     conditions = [(entry.change, entry.only_if) for entry in changes]

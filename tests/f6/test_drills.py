@@ -12,6 +12,7 @@ from rke2_acceptance.components.restore.snapshot import (
     reverify_copies_if_stale,
     reverify_quorum_if_stale,
     take_snapshot,
+    verify_snapshot_contents,
     verify_snapshot_copies,
 )
 
@@ -40,9 +41,12 @@ def test_a_snapshot_is_saved_and_copied_off_cp01(
 def test_both_copies_have_the_same_sha256(drill_context: DrillContext, snapshot: Snapshot) -> None:
     """Runbook P3: sha256sum on cp01 and on the host that holds the copy → identical.
 
+    The database in the snapshot must also be intact, and the saved token must open it.
+
     STOP: mismatch → re-copy and re-verify before anything else.
     """
     verify_snapshot_copies(drill_context, snapshot)
+    verify_snapshot_contents(drill_context, snapshot)
 
 
 @gate("P4")

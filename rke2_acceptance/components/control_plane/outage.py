@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcd import (
@@ -18,13 +19,14 @@ from rke2_acceptance.components.etcd.status import (
     check_etcd_voter_condition,
 )
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
+from rke2_acceptance.components.nodes.killall import Killall, build_killall_script
 from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.drills.availability.gaps import AllowedGap
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
-from rke2_acceptance.drills.step import Step
+from rke2_acceptance.drills.step import STEP_SCRIPT, Step
 from rke2_acceptance.drills.units import RKE2_SERVER_UNIT
 from rke2_acceptance.inventory.cluster import StopMethod
 from rke2_acceptance.inventory.drill_targets import (
@@ -57,6 +59,7 @@ from rke2_acceptance.queries.results import (
     require_known,
     require_success,
 )
+from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -82,6 +85,8 @@ _KILL_MODE_EXPLANATION = (
 _LISTENER_LINE = re.compile(r"LISTEN\s+\d+\s+\d+\s+(?P<socket>\S+:\d{1,5})\s+\S+(?:\s.*)?")
 
 _KILLALL_SCRIPT = "/usr/local/bin/rke2-killall.sh"
+# The rest of the step's time is for the checks around the script, and for naming a hung mount.
+_KILLALL_SHARE_OF_LIMIT = 0.75
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,12 +271,20 @@ def _build_port_finding(node: str, observed: str, *details: str) -> Finding:
     )
 
 
-def build_server_stop_steps(node: Node, cluster: Cluster) -> list[Step]:
+def build_server_stop_steps(node: Node, context: DrillContext) -> list[Step]:
     """Return the steps that stop a server, using the inventory's `stop_method`."""
-    limit = cluster.limits.server_stop
+    limit = context.cluster.limits.server_stop
     steps = [Step("stop rke2-server", node, f"systemctl stop {RKE2_SERVER_UNIT}", limit)]
-    if cluster.stop_method is StopMethod.KILLALL:
-        steps.append(Step("end its containers", node, _KILLALL_SCRIPT, limit, display_text=""))
+    if context.cluster.stop_method is StopMethod.KILLALL:
+        killall = Killall(context.cluster, context.client)
+        script = build_killall_script(
+            Path(__file__).with_name("killall_step.sh").read_text("utf-8"),
+            SNAPSHOT_DIR=context.or_placeholder(lambda: killall.snapshot_directory(node), ""),
+            KILLALL_SECONDS=f"{limit * _KILLALL_SHARE_OF_LIMIT:g}",
+            DROP_IN_DIR=f"/run/systemd/system/{RKE2_SERVER_UNIT}.d",
+        )
+        argv = f"/bin/sh {STEP_SCRIPT} {DATA_DIR} {_KILLALL_SCRIPT}"
+        steps.append(Step("end its containers", node, argv, limit, display_text="", script=script))
     return steps
 
 
@@ -281,7 +294,7 @@ def build_server_start_step(node: Node, cluster: Cluster) -> Step:
     return Step("start rke2-server", node, argv, cluster.limits.command)
 
 
-def check_killall_is_safe(node: Node, cluster: Cluster, client: Client) -> Findings:
+def check_killall_unmounts_no_volume(node: Node, cluster: Cluster, client: Client) -> Findings:
     """Return a finding if the stop method is `killall` and the node has volumes mounted.
 
     The script would unmount them from under their pods.
@@ -327,7 +340,7 @@ class ControlPlaneOutage(Drill):
         self.context.require(
             lambda: check_etcd(self.etcd.membership(), cluster),
             lambda: check_server_ports_open(self.ports.for_node(self.target)),
-            lambda: check_killall_is_safe(self.target, cluster, self.context.client),
+            lambda: check_killall_unmounts_no_volume(self.target, cluster, self.context.client),
             failure_message="the drill was not started",
         )
         name, endpoint = self.target.name, cluster.api_endpoint
@@ -343,7 +356,7 @@ class ControlPlaneOutage(Drill):
         """Refuse the drill instead of failing it, because such a server may run workloads."""
         context = self.context
         if findings := context.evaluate(
-            lambda: check_killall_is_safe(self.target, context.cluster, context.client)
+            lambda: check_killall_unmounts_no_volume(self.target, context.cluster, context.client)
         ):
             raise DrillRefusedError(format_findings(findings))
 
@@ -400,7 +413,7 @@ class ControlPlaneOutage(Drill):
 
     def fault_steps(self) -> Sequence[Step]:
         """Return the steps that stop the target's server with the inventory's stop method."""
-        return build_server_stop_steps(self.target, self.context.cluster)
+        return build_server_stop_steps(self.target, self.context)
 
     def recovery_steps(self) -> Sequence[Step]:
         """Return the step that starts the target's server."""

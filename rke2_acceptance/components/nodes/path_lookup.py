@@ -81,7 +81,7 @@ def _get_host_to_adapt(request: Request) -> str:
     return ""
 
 
-class _LookupClient:
+class LookupClient:
     """A client for lookups, whose cached results do not become every check's evidence."""
 
     def __init__(self, client: BatchClient, *, may_send: bool) -> None:
@@ -162,7 +162,7 @@ class PathLookupClient:
 
     def _adapt(self, requests: Sequence[Request], *, may_send: bool) -> dict[Request, Request]:
         """Return each request as it is sent."""
-        startup = Startup(self._cluster, _LookupClient(self._client, may_send=may_send))
+        startup = Startup(self._cluster, LookupClient(self._client, may_send=may_send))
         nodes = _list_nodes(self._cluster, requests)
 
         def look_up() -> Query[dict[str, Rke2Paths]]:

@@ -1,7 +1,7 @@
 """Checks, before any server is stopped, for whatever could make a restore fail halfway.
 
-The reset's transient unit reads only config.yaml and the server's environment files. It would miss
-any setting that the unit file or a drop-in adds.
+The reset gets config.yaml and the server's environment. It would miss any flag that the unit file
+or a drop-in adds.
 """
 
 from __future__ import annotations
@@ -11,11 +11,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.backup.saved_token import read_saved_token
 from rke2_acceptance.components.control_plane.outage import (
     Mounts,
     NodeMounts,
-    check_killall_is_safe,
+    check_killall_unmounts_no_volume,
 )
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_enough_space
 from rke2_acceptance.components.etcd.snapshots import RKE2_DATA_DIR, is_normalized_subpath
@@ -32,7 +31,7 @@ from rke2_acceptance.components.preconditions.proxmox import (
     check_vm_snapshots_predate_rke2,
 )
 from rke2_acceptance.components.restore.seal import ServerSeal
-from rke2_acceptance.components.restore.snapshot import Markers
+from rke2_acceptance.components.restore.snapshot import Markers, read_workstation_token
 from rke2_acceptance.components.restore.verification import check_both_markers_exist
 from rke2_acceptance.components.secrets.encryption import (
     Encryption,
@@ -41,7 +40,7 @@ from rke2_acceptance.components.secrets.encryption import (
 )
 from rke2_acceptance.drills.units import check_no_leftover_units
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, Fix, check_all
+from rke2_acceptance.queries.findings import Finding, Findings, check_all
 from rke2_acceptance.queries.host.machine import SERVER_DB_DIR, Machines
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
@@ -70,8 +69,8 @@ ENVIRONMENT_FILES = (
     "/usr/local/lib/systemd/system/rke2-server.env",
 )
 
-FORBIDDEN_CONFIG_KEYS: Final = ("server", "etcd-s3")
-"""The keys of config.yaml that would make the reset join a cluster or use a remote snapshot."""
+FORBIDDEN_CONFIG_KEYS: Final = ("server", "etcd-s3", "log")
+"""The keys that concern joining or remote snapshots, or that hide the reset's success message."""
 
 _RKE2_VARIABLE_PREFIXES = ("RKE2_", "K3S_", "AWS_")
 _FORBIDDEN_VARIABLE_PREFIXES = (
@@ -82,6 +81,8 @@ _FORBIDDEN_VARIABLE_PREFIXES = (
     "RKE2_ETCD",
     "AWS_",
 )
+# The reset would use such a token instead of the one that was verified.
+_FORBIDDEN_IN_UNIT = (*_FORBIDDEN_VARIABLE_PREFIXES, "RKE2_TOKEN", "K3S_TOKEN")
 _UNIT: Final = "rke2-server.service"
 _PLAIN_PATH: Final = re.compile(r"[\w@%+=:,./-]+")
 
@@ -94,8 +95,7 @@ class ServerSetup:
         unit: The unit file and its drop-ins.
         variables: The names of RKE2's variables in its environment files.
         token_sha256: The SHA-256 of the secret part of its token in hex, or "" if it has none.
-        other_files: The names of RKE2's variables in each environment file that the unit reads
-            and the reset does not.
+        other_files: The names of RKE2's variables in each further environment file of the unit.
     """
 
     node: str
@@ -177,10 +177,14 @@ def _check_environment(setup: ServerSetup) -> Iterator[str]:
 
     Other variables are harmless, because the reset reads the same files.
     """
-    if forbidden := sorted(
-        name for name in setup.variables if name.startswith(_FORBIDDEN_VARIABLE_PREFIXES)
-    ):
-        yield f"its environment files set {excerpt(', '.join(forbidden))}"
+    if forbidden := _format_forbidden_variables(setup.variables, _FORBIDDEN_VARIABLE_PREFIXES):
+        yield f"its environment files set {forbidden}"
+
+
+def _format_forbidden_variables(names: Iterable[str], prefixes: tuple[str, ...]) -> str:
+    """Return those of the variables that have one of the prefixes, or "" if there are none."""
+    forbidden = sorted(name for name in names if name.startswith(prefixes))
+    return excerpt(", ".join(forbidden)) if forbidden else ""
 
 
 def _check_config(configuration: Rke2ClusterConfig, node: Node) -> Iterator[str]:
@@ -197,7 +201,7 @@ def _check_config(configuration: Rke2ClusterConfig, node: Node) -> Iterator[str]
 
 
 def _check_unit_file(setup: ServerSetup) -> Iterator[str]:
-    """Yield a message for each argument or variable of the unit that the reset would not get."""
+    """Yield a message for flags that the reset would miss, and for variables that change it."""
     unreadable = Finding("the unit file of rke2-server cannot be read", where=setup.node)
     try:
         service = parse_service(setup.unit, _UNIT, setup.node, strict=True)
@@ -211,14 +215,11 @@ def _check_unit_file(setup: ServerSetup) -> Iterator[str]:
             f"its unit starts {excerpt(commands)}",
             expected="expected only `rke2 server`",
         )
-    if lost := sorted(
-        name for name in service.environment if name.startswith(_RKE2_VARIABLE_PREFIXES)
-    ):
-        yield f"its unit file sets {excerpt(', '.join(lost))}, which the reset would not get"
+    if forbidden := _format_forbidden_variables(service.environment, _FORBIDDEN_IN_UNIT):
+        yield f"its unit file sets {forbidden}"
     for path, variables in setup.other_files.items():
-        if variables:
-            names = excerpt(", ".join(sorted(variables)))
-            yield f"its unit reads {excerpt(path)}, which the reset would not, and it sets {names}"
+        if forbidden := _format_forbidden_variables(variables, _FORBIDDEN_IN_UNIT):
+            yield f"its unit reads {excerpt(path)}, and it sets {forbidden}"
 
 
 def _describe_command(words: Sequence[str]) -> str:
@@ -247,10 +248,7 @@ def _hash_token_file(token_path: Path | None) -> str:
 
     The secret is the last part of `K10<hash>::server:<secret>`, or all of a short token.
     """
-    if token_path is None:
-        observed = "the inventory names no `controller: node_token` to compare tokens with"
-        raise InconclusiveError(Finding(observed, hint=Fix("add the path of the join token there")))
-    token = parse_token(read_saved_token(token_path).text)
+    token = parse_token(read_workstation_token(token_path).text)
     return token.password if token else ""
 
 
@@ -296,7 +294,7 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
         *(partial(_check_runs_etcd, node) for node in nodes),
         *(partial(_check_node_can_be_sealed, context, node) for node in nodes),
         *(partial(check_leftovers, node) for node in nodes),
-        *(partial(check_killall_is_safe, node, cluster, client) for node in nodes),
+        *(partial(check_killall_unmounts_no_volume, node, cluster, client) for node in nodes),
         failure_message="the restore was not started",
     )
 

@@ -49,10 +49,23 @@ class ResetRun:
     lines: tuple[LogLine, ...]
 
 
+def format_reset_command(binary: str, snapshot_path: str) -> str:
+    """Return the command of the reset. Both arguments are words of a shell command."""
+    return (
+        f"{binary} server --cluster-reset --cluster-reset-restore-path={snapshot_path} "
+        "--etcd-s3=false"
+    )
+
+
 @cache
 def read_reset_functions() -> str:
-    """Return the shell functions with which both the drill and a real restore start a reset."""
-    return Path(__file__).with_suffix(".sh").read_text("utf-8")
+    """Return the shell functions with which both the drill and a real restore start a reset.
+
+    They are those of `reset.sh`, and `exec_reset SNAPSHOT`, which replaces the shell.
+    """
+    functions = Path(__file__).with_suffix(".sh").read_text("utf-8")
+    command = format_reset_command('"$PREFIX/bin/rke2"', '"$1"')
+    return f"{functions}exec_reset() {{ umask 022; exec {command}; }}\n"
 
 
 def get_reset_unit_name(run: str) -> str:

@@ -22,9 +22,3 @@ start_reset_unit() (
     systemd-run --quiet --no-block -p KillMode=process -p Delegate=yes -p LimitNOFILE=1048576 \
         -p TasksMax=infinity -p "EnvironmentFile=$SAVED" "$@"
 )
-
-# Replaces the shell with the reset. The argument is the path of the snapshot.
-exec_reset() {
-    umask 022
-    exec "$PREFIX/bin/rke2" server --cluster-reset "--cluster-reset-restore-path=$1" --etcd-s3=false
-}

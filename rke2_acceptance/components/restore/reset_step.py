@@ -6,12 +6,12 @@ import shlex
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.restore import seal
-from rke2_acceptance.components.restore.preflight import ENVIRONMENT_FILES
 from rke2_acceptance.components.restore.reset import (
     ClusterResets,
     ResetState,
     ResetVerdict,
     evaluate_reset,
+    format_reset_command,
     get_reset_stderr_path,
     get_reset_unit_name,
 )
@@ -32,23 +32,24 @@ _MAX_LOGGED_LINES = 400
 def build_reset_command(node: Node, cluster: Cluster, run: str, snapshot_path: str) -> HostCommand:
     """Return the command that starts the reset in a transient unit without waiting for it.
 
-    The unit reads the server's environment files and has no time limit. It sets its mark before it
+    The unit gets the environment of the server and has no time limit. It sets its mark before it
     changes anything, so that no later run can mistake a half-restored cluster for one that is fit
     for a drill.
     """
-    reset = f"{RKE2} server --cluster-reset --cluster-reset-restore-path={snapshot_path}"
-    script = f"{seal.build_seal_command('commit', run)} && exec {reset}"
+    environment_file = f"/run/rke2-acceptance/reset-{run}.env"
+    reset = format_reset_command(RKE2, snapshot_path)
+    script = f"rm -f {environment_file}; {seal.build_seal_command('commit', run)} && exec {reset}"
     properties = [
         "Type=oneshot",
         "RemainAfterExit=yes",
         "TimeoutStartSec=infinity",
-        *(f"EnvironmentFile=-{file}" for file in ENVIRONMENT_FILES),
         f"StandardOutput=append:{get_reset_stderr_path(run).removesuffix('.err')}.out",
         f"StandardError=append:{get_reset_stderr_path(run)}",
     ]
     options = " ".join(f"--property={setting}" for setting in properties)
+    launch = seal.build_seal_command("launch", run, environment_file)
     command = (
-        f"sudo -n systemd-run --quiet --no-block --unit={get_reset_unit_name(run)} {options} -- "
+        f"sudo -n {launch} --unit={get_reset_unit_name(run)} {options} -- "
         f"/bin/sh -c {shlex.quote(script)}"
     )
     return HostCommand(node.name, command, cluster.limits.command)

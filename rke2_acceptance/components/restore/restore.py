@@ -51,6 +51,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.components.restore.snapshot import Snapshot
     from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.drills.step import Step
     from rke2_acceptance.drills.units import ServerServices
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.findings import Findings
@@ -193,17 +194,19 @@ class RestoreDrill:
         Raises:
             CheckFailedError: A check failed.
             InconclusiveError: A check could not be completed.
-            DrillRefusedError: Another run holds the lock. Nothing was changed.
+            DrillRefusedError: Another run holds the lock, a restore is open, or a server cannot
+                be stopped safely. Nothing was changed.
             UndoFailedError: The reset did not run, but the cluster could not be brought back.
         """
         self.context.lock()
         self._run_preflight()
+        stop_steps = self._prepare_stop_steps()
         self._record_initial_state()
         freeze = FreezeOnError(self.context, self.first_server)
         reset = ResetStep(self.context, self.first_server, self.snapshot.path)
         undo = partial(self._undo_before_reset, freeze)
         with self.context.undo_on_error(undo, "anything fails before the reset"):
-            self._stop_servers()
+            self._stop_servers(stop_steps)
             freeze.latch()
             reset.announce()
         with freeze:
@@ -231,9 +234,18 @@ class RestoreDrill:
 
     def _run_preflight(self) -> None:
         """Raise unless the cluster is healthy, all preconditions hold and both snapshots match."""
+        self.context.require_no_restore_guard(*self.cluster.control_planes)
         require_healthy(self.context, self._check_health, "before", "the restore")
         require_restore_preconditions(self.context, self.snapshot)
         verify_snapshot_copies(self.context, self.snapshot)
+
+    def _prepare_stop_steps(self) -> list[Step]:
+        """Return the steps that stop all servers, or refuse if one could delete RKE2's data."""
+        servers = self.cluster.control_planes
+        steps = [step for node in servers for step in build_server_stop_steps(node, self.context)]
+        for step in steps:
+            self.context.require_safe_killall(step.node, step.argv)
+        return steps
 
     def _check_health(self) -> Findings:
         """Return a finding for each health problem of the control plane."""
@@ -291,7 +303,7 @@ class RestoreDrill:
             EPOCH_PLACEHOLDER,
         )
 
-    def _stop_servers(self) -> None:
+    def _stop_servers(self, steps: list[Step]) -> None:
         """Stop all servers, wait for their ports to close, and move the peers' databases aside.
 
         Timers on the nodes undo this if the suite cannot.
@@ -301,10 +313,9 @@ class RestoreDrill:
             self.guarded_nodes.append(node)
             self.seal.arm_restart_timer(node)
         display_text = f"rke2-server on {', '.join(node.name for node in self.guarded_nodes)}"
-        for node in self.cluster.control_planes:
-            for step in build_server_stop_steps(node, self.cluster):
-                self.context.change(replace(self.seal.fence_step(step), display_text=display_text))
-                display_text = ""
+        for step in steps:
+            self.context.change(replace(self.seal.fence_step(step), display_text=display_text))
+            display_text = ""
         prove_fault(self.context, self._wait_for_closed_ports, claimed=False)
         for peer in self.peers:
             self.context.require(partial(self._check_peer_can_be_sealed, peer))

@@ -16,7 +16,7 @@ from math import ceil
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.restore.reset import NODE_STATE_DIR
+from rke2_acceptance.components.restore.reset import NODE_STATE_DIR, read_reset_functions
 from rke2_acceptance.drills.step import Step, build_display_fields
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -102,7 +102,8 @@ class ServerSeal:
 
         It is never removed, so that it can refuse late commands.
         """
-        context, script = self.context, Path(__file__).with_suffix(".sh").read_bytes()
+        context = self.context
+        script = read_reset_functions().encode() + Path(__file__).with_suffix(".sh").read_bytes()
         # The checksum is needed because a dropped connection looks like the end of the input.
         upload = (
             f"umask 077; mkdir -p {SEAL_DIR} && cat > {SEAL_SCRIPT}.new && sha256sum "

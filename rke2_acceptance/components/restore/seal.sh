@@ -1,4 +1,3 @@
-#!/bin/sh
 # seal.sh VERB RUN [ARGUMENT...], as root: one step of a restore drill on one control plane.
 #
 # A mark is a file, and a step is a rename under this node's lock. The first control plane decides:
@@ -10,6 +9,14 @@ OPEN=/run/rke2-acceptance
 DATA=/var/lib/rancher/rke2/server
 UNIT=rke2-server.service
 GUARD=/etc/systemd/system/$UNIT.d/90-rke2-acceptance.conf
+# launch RUN FILE ARGUMENT... starts the reset's unit with the functions of reset.sh, which the suite
+# puts above this text. It needs no lock, because that unit begins with the step `commit`.
+if [ "$1" = launch ]; then
+    shift 2
+    mkdir -p $OPEN && save_unit_environment "$1" && start_reset_unit "$@" && exit 0
+    rm -f "$1"
+    exit 1
+fi
 # -o: a child that stays must not keep the lock.
 [ "$SEAL_LOCKED" ] || exec env SEAL_LOCKED=1 flock -o -w 60 -E 77 $HERE/lock sh "$0" "$@"
 VERB=$1

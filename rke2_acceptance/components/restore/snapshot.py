@@ -13,6 +13,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Literal, Protocol
 
+from rke2_acceptance.components.backup.download import build_download_request, verify_on_server
+from rke2_acceptance.components.backup.saved_token import SavedToken, read_saved_token
 from rke2_acceptance.components.etcd import snapshot_files, snapshots
 from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
@@ -24,6 +26,7 @@ from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.read_only_context import INTERRUPT_WITHOUT_UNDO
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
+from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.findings import (
     Finding,
     Findings,
@@ -35,7 +38,7 @@ from rke2_acceptance.queries.findings import (
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube.configuration import ConfigMap
 from rke2_acceptance.queries.kube.model import parse_object
-from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.query import DryRunClient, Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -46,6 +49,7 @@ from rke2_acceptance.queries.results import (
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from pathlib import Path
 
     from rke2_acceptance.components.secrets.encryption import ClusterEncryption
     from rke2_acceptance.drills.context import DrillContext
@@ -263,6 +267,35 @@ def verify_snapshot_copies(context: DrillContext, snapshot: Snapshot) -> None:
         lambda: snapshot_files.check_copy_matches(original, copy) if original and copy else (),
     )
     snapshot.verified_at = time.monotonic()
+
+
+def verify_snapshot_contents(context: DrillContext, snapshot: Snapshot) -> None:
+    """Raise unless the snapshot's database is intact and the workstation's token opens it.
+
+    A hash shows only that the file is what etcd wrote. A reset would find the other defects after
+    it has replaced the database.
+    """
+    cluster = context.cluster
+    host = cluster.first_control_plane.name
+    if isinstance(context.client, DryRunClient):
+        context.client.send([build_download_request(cluster, host, snapshot.path)])
+        return
+
+    def show_progress(activity: str, _done: int, _total: int) -> None:
+        context.show_progress(f"{context.gate}: {activity}")
+
+    token = read_workstation_token(cluster.controller.get("node_token"))
+    ctx = Context(cluster, context.client, context.gate, datetime.now(UTC), {})
+    verification = verify_on_server(ctx, host, snapshot.path, token, show_progress)
+    require_no_findings(tuple(Finding(finding, where=host) for finding in verification.findings))
+
+
+def read_workstation_token(path: Path | None) -> SavedToken:
+    """Return the join token from the file that the inventory names."""
+    if path is None:
+        observed = "the inventory names no `controller: node_token` to compare tokens with"
+        raise InconclusiveError(Finding(observed, hint=Fix("add the path of the join token there")))
+    return read_saved_token(path)
 
 
 def reverify_copies_if_stale(context: DrillContext, snapshot: Snapshot) -> None:

@@ -1,9 +1,10 @@
-"""H13: RKE2's configuration files have no mistake that goes unnoticed while it runs."""
+"""H13: RKE2's unit and configuration have no problem that goes unnoticed while it runs."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
 from rke2_acceptance.components.nodes.startup import Startup, check_ignored_keys
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 from rke2_acceptance.queries.findings import Finding, Level, Urgency, split_into_findings
@@ -16,8 +17,16 @@ if TYPE_CHECKING:
 
 
 def check_configuration(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-    """Yield a warning for a syntax error, and for each misspelled key."""
+    """Yield a failure for a restore's guard, and warnings for syntax errors and misspelled keys."""
     try:
+        if ctx.query(RestoreGuards).is_guarded(node):
+            yield Finding(
+                describe_guard(node),
+                code="H13.restore-guard",
+                where=node.name,
+                urgency=Urgency.AT_RISK,
+                cause="open restore",
+            )
         findings = list(check_ignored_keys(node, ctx.query(Startup).settings(node)))
     except InvalidFileError as error:
         findings = split_into_findings(error)

@@ -11,9 +11,11 @@ from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_n
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.journal import build_timestamp_command, parse_epoch_timestamp
+from rke2_acceptance.components.nodes.killall import Killall
 from rke2_acceptance.components.nodes.passwords import register_registry_passwords
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles
+from rke2_acceptance.components.nodes.restore_guard import RestoreGuards
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import reduce_settings, reveal_value
 from rke2_acceptance.components.nodes.start_rules import identity, server_url, tokens
@@ -82,6 +84,8 @@ class Evidence:
         violations: The findings of the rules for a start of RKE2.
         ports: The result of the connection from the node to each `address/port`.
         peers_have_quorum: Whether etcd is known to have quorum without this node.
+        endangered_mounts: The mounts with RKE2's data that its `rke2-killall.sh` could remove.
+        is_restore_open: Whether this node or a server has the start guard of a restore.
     """
 
     state: NodeState
@@ -90,6 +94,8 @@ class Evidence:
     violations: list[Finding]
     ports: Mapping[str, TcpResult] | Unknown
     peers_have_quorum: bool
+    endangered_mounts: tuple[str, ...] | Unknown = ()
+    is_restore_open: bool = False
 
 
 def query_state(ctx: Context, node: Node) -> Query[NodeState]:
@@ -115,18 +121,20 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
             _check_token(ctx, node),
             check_node_prerequisites(ctx, node),
         ]
-    clock, logs, results, ports, peers_have_quorum, _ = yield (
+    clock, logs, results, ports, peers_have_quorum, mounts, is_restore_open, _ = yield (
         build_timestamp_command(ctx.cluster, node.name),
         build_log_requests(ctx.cluster, node),
         [or_unknown(collect_findings(rule)) for rule in rules],
         or_unknown(_probe_ports(ctx, node)),
         _query_peer_quorum(ctx, node),
+        or_unknown(ctx.query(Killall).endangered_mounts.subquery(node)),
+        ctx.query(RestoreGuards).is_any_guarded.subquery([node, *_list_other_servers(ctx, node)]),
         or_unknown(_register_moved_registry_passwords(ctx, node)),
     )
     findings = [Finding(row) for rows in results if not isinstance(rows, Unknown) for row in rows]
     violations = [finding for finding in findings if finding.level is Level.FAIL]
     now = parse_stdout(require_success(clock), parse_epoch_timestamp)
-    return Evidence(state, now, logs, violations, ports, peers_have_quorum)
+    return Evidence(state, now, logs, violations, ports, peers_have_quorum, mounts, is_restore_open)
 
 
 def _register_moved_registry_passwords(ctx: Context, node: Node) -> Query[None]:

@@ -6,6 +6,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.explanations import Explanation
+from rke2_acceptance.components.nodes.killall import (
+    REPLACE_KILLALL,
+    describe_killall_danger,
+    format_killall_command,
+)
+from rke2_acceptance.components.nodes.restore_guard import (
+    FOLLOW_THE_RESTORE,
+    interferes_with_restore,
+)
 from rke2_acceptance.health.examination.known_causes import Log
 from rke2_acceptance.health.examination.log_reader import POD_LOGS, format_log_command, read_log
 from rke2_acceptance.health.examination.reduction import Strength, find_decisive_lines
@@ -36,10 +45,12 @@ _PROGRAMS: Final = {
 }
 """The program that writes each log, and where its flags are set."""
 _KUBELET_ERRORS: Final = ('"command failed"', "Error: failed to parse kubelet", "kubelet exited")
+_KILLALL: Final = "rke2-killall.sh"
 _REJOIN: Final = (
     "The other members have quorum, so this server can join again: take a snapshot on another "
-    "server, run rke2-killall.sh on this one, and delete its Node, which removes its member. Move "
-    "its server/db aside, make sure that `server` and `token` lead to the others, and start RKE2."
+    "server, run rke2-killall.sh on this one, check that nothing listens on port 2380, and delete "
+    "its Node, which removes its member. Move its server/db aside, make sure that `server` and "
+    "`token` lead to the others, and start RKE2."
 )
 _NO_REJOIN: Final = (
     "Leave etcd's data and members as they are, because no quorum of other members was seen. "
@@ -84,9 +95,26 @@ def explain_node(node: Node, evidence: Evidence) -> Explanation:
         examined=tuple(sanitize(text, _MAX_TEXT_LENGTH) for text in examined),
         suspect=suspicion.cause,
         diagnose=tuple(adapt(command) for command in (*commands, suspicion.diagnose) if command),
-        fix=suspicion.fix,
+        fix=_make_fix_safe(node, evidence, suspicion.fix),
         is_conclusive=any(line.strength < Strength.SYMPTOM for line in lines),
     )
+
+
+def _make_fix_safe(node: Node, evidence: Evidence, fix: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the repair, or what must come first if it would disturb a restore or delete data."""
+    if evidence.is_restore_open and interferes_with_restore(fix):
+        return (FOLLOW_THE_RESTORE,)
+    if not any(_KILLALL in step for step in fix):
+        return fix
+    mounts = evidence.endangered_mounts
+    if danger := describe_killall_danger(mounts):
+        first = "correct that" if isinstance(mounts, Unknown) else REPLACE_KILLALL
+        return (
+            f"The repair has to end this node's containers, but {danger}.",
+            f"Do not run that script. First {first}. Then repeat this check to see the repair.",
+        )
+    command = format_killall_command(node, evidence.state.paths)
+    return tuple(step.replace(_KILLALL, f"`{command}`") for step in fix)
 
 
 def summarize_reason(reason: object) -> str:

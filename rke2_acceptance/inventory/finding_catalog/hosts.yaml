@@ -429,6 +429,16 @@ H13.configuration:
     Correct the file before RKE2 restarts. A corrected key takes effect at that restart, so first
     check that you still want its value.
 
+H13.restore-guard:
+  policy: [never-accepted]
+  meaning: >-
+    RKE2's unit has the start guard of a restore that has not ended. Until the restore starts this
+    node, RKE2 does not come back after a crash, a restart or a reboot.
+  limit: There is no threshold.
+  repair: >-
+    Start and stop nothing by hand. Run `rke2-acceptance restore status`, and finish or abandon the
+    restore.
+
 H13.rancher-agent:
   policy: []
   meaning: >-

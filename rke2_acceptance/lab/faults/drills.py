@@ -106,6 +106,19 @@ def database_mounted(world: World, node: str = "rke-cp02", directory: str = "ser
     host.mounts.append(f"/dev/sdb1 {target} ext4 rw,relatime 0 0")
 
 
+@fault("restore-guard", "RKE2's unit on the node has the start guard of another operator's restore")
+def restore_guard(world: World, node: str = "rke-cp02") -> None:
+    """Write the guard's drop-in, of which no apply log knows."""
+    host = require_host(world, node)
+    role = "server" if host in world.control_planes else "agent"
+    marker = "/var/lib/rke2-restore/other/blocked"
+    host.files.add_file(marker, b"")
+    host.files.add_file(
+        f"/etc/systemd/system/rke2-{role}.service.d/91-rke2-restore.conf",
+        f"[Unit]\nAssertPathExistsGlob=!{marker}\n".encode(),
+    )
+
+
 @fault("server-stop-fails", "`systemctl stop rke2-server` fails on the node")
 def server_stop_fails(world: World, node: str = "rke-cp02") -> None:
     """Make stopping rke2-server fail on the node. The unit keeps running."""

@@ -23,6 +23,7 @@ class SnapshotSaveOutcome(StrEnum):
     IN_PROGRESS = "in-progress"
     TIMEOUT = "timeout"
     OTHER_NAME = "other-name"
+    DAMAGED_DATABASE = "damaged-database"
     COMPRESSED = "compressed"
 
 

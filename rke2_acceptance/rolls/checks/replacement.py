@@ -10,15 +10,20 @@ from rke2_acceptance.components.etcd.etcd import (
 )
 from rke2_acceptance.components.etcd.reclaim import format_etcdctl
 from rke2_acceptance.components.nodes.certificates import Certificates
+from rke2_acceptance.components.nodes.killall import (
+    Killall,
+    describe_killall_danger,
+    format_killall_command,
+)
 from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.host.files import read_file_stat
 from rke2_acceptance.queries.host.units import Units, format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.objects import parse_response_or_none
+from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.rolls.checks.maintenance import (
     build_command,
@@ -156,7 +161,8 @@ def check_host_wiped(roll: RollContext) -> Query[Findings]:
         observed = "it has RKE2's data from an earlier start"
     else:
         return ()
-    return (Finding(observed, where=node.name, hint=Fix(_format_wipe(roll))),)
+    wipe = yield _describe_wipe(roll)
+    return (Finding(observed, where=node.name, hint=Fix(wipe)),)
 
 
 def check_same_cluster(roll: RollContext) -> Query[Findings]:
@@ -169,30 +175,38 @@ def check_same_cluster(roll: RollContext) -> Query[Findings]:
     details = ["its CA is not this cluster's"]
     if is_server and roll.cluster.network.endpoint:
         details.append("clients of the shared endpoint may reach that cluster until it is stopped")
+    wipe = yield _describe_wipe(roll)
     return (
         PermanentFinding(
             "it has founded a new cluster" if is_server else "it has joined another cluster",
             where=roll.node.name,
             details=details,
-            hint=Fix(_format_wipe(roll)),
+            hint=Fix(wipe),
         ),
     )
 
 
-def _format_wipe(roll: RollContext) -> str:
+def _describe_wipe(roll: RollContext) -> Query[str]:
     """Return the steps that stop the node and prepare another attempt, the most urgent first."""
     cluster, node = roll.cluster, roll.node
+    killall = roll.query(Killall)
+    paths, mounts = yield (
+        killall.paths.subquery(node),
+        or_unknown(killall.endangered_mounts.subquery(node)),
+    )
     # RKE2 must not start again at the next boot, and stopping it leaves its API server running.
-    commands = [
-        f"sudo systemctl disable {get_rke2_unit_name(node)}",
-        f"sudo {RKE2}-killall.sh",
-    ]
+    commands = [f"sudo systemctl disable {get_rke2_unit_name(node)}"]
+    if danger := describe_killall_danger(mounts):
+        stop = f"power {node.name} off to end its containers, because {danger}"
+    else:
+        stop = f"on {node.name}: {format_killall_command(node, paths)}"
     if node.runs_api_server and cluster.has(Part.KEEPALIVED):
         commands.insert(0, "sudo systemctl stop keepalived")
-    restart = "start keepalived, " if commands[2:] else ""
+    restart = "start keepalived, " if commands[1:] else ""
     return "\n".join(
         [
             *(format_advice(cluster, node, command) for command in commands),
+            stop,
             "change nothing on the other nodes, which still have the cluster's data",
             f"wipe {node.name}, configure it with `server`, {restart}and repeat the step `next`",
         ]

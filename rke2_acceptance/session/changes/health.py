@@ -5,14 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
+from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
+from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
 from rke2_acceptance.components.restore.workloads_before_restore import (
     ClusterWorkloads,
     check_only_control_planes,
 )
 from rke2_acceptance.drills.health import HealthChecks
+from rke2_acceptance.queries.findings import Finding
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.requests import Client
 
@@ -23,4 +26,18 @@ def _check_only_control_planes(cluster: Cluster, client: Client) -> Findings:
     return check_only_control_planes(contents, cluster)
 
 
-DRILL_HEALTH_CHECKS = HealthChecks(check_control_plane_health, _check_only_control_planes)
+def _check_no_restore_guard(cluster: Cluster, client: Client, node: Node) -> Findings:
+    """Return a finding if the node has the start guard of a restore."""
+    if RestoreGuards(cluster, client).is_guarded.refresh(node):
+        return (Finding(describe_guard(node), where=node.name, cause="open restore"),)
+    return ()
+
+
+def _check_killall(cluster: Cluster, client: Client, node: Node) -> Findings:
+    """Return a finding if the node's `rke2-killall.sh` could delete RKE2's data."""
+    return tuple(check_killall_is_safe(node.name, Killall(cluster, client).endangered_mounts(node)))
+
+
+DRILL_HEALTH_CHECKS = HealthChecks(
+    check_control_plane_health, _check_only_control_planes, _check_no_restore_guard, _check_killall
+)

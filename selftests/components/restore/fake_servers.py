@@ -18,6 +18,8 @@ from rke2_acceptance.components.etcd.snapshots import Snapshots
 from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.identity import Identity
+from rke2_acceptance.components.nodes.killall import Killall
+from rke2_acceptance.components.nodes.restore_guard import RestoreGuards
 from rke2_acceptance.components.nodes.rke2 import (
     AppliedServers,
     Rke2,
@@ -44,6 +46,7 @@ from rke2_acceptance.queries.host.machine import (
 )
 from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.log_lines import parse_log_line
+from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from selftests.components.restore import test_preflight, test_reset, test_restore, test_snapshot
 from selftests.components.texts import CPS
 from selftests.components.world import Reply, build_result, wetopi
@@ -61,7 +64,7 @@ _CHANGES = {
     "arm": rf"--on-active=\d+s .*seal\.sh late {RUN} ",
     "reset": rf"seal\.sh commit {RUN} && exec \S+ server --cluster-reset ",
     "stop": rf"seal\.sh do {RUN} \d+ systemctl stop rke2-server",
-    "killall": rf"seal\.sh do {RUN} \d+ \S+/rke2-killall\.sh",
+    "killall": rf"seal\.sh do {RUN} \d+ .*/rke2-killall\.sh",
     "free-if-unused": rf"seal\.sh free {RUN} sent$",
     **{verb: rf"seal\.sh {verb} {RUN}$" for verb in ("open", "seal", "lift", "free", "end")},
     "lock": r"mkdir \S+/lock ",
@@ -81,6 +84,7 @@ _READS = {
     "database files": rf"ls -1 {SERVER_DB_DIR}$",
     "flags": r"^ls -1 ",
     "flag": r"^cat ",
+    "step error": r"cat \S+/step\.sh\.error$",
     "clock": r"^date ",
     "old databases": r"^sudo -n find ",
     "step cleanup": r"systemctl (stop|reset-failed) '?rke2-drill-",
@@ -180,6 +184,7 @@ class FakeServers:
             show_progress=lambda _: None,
             record_deviation=lambda _: None,
             add_note=lambda _: None,
+            checks=DRILL_HEALTH_CHECKS,
         )
         self.set_limits(**_NO_WAITS, vip_poll=0.001)
         self.snapshot = Snapshot(test_snapshot.NAME, PATH, "~/copy", *MARKERS.values(), "ca:1", ())
@@ -258,6 +263,9 @@ class FakeServers:
             "machine": (Machines, "identity", lambda host: MachineIdentity("1" * 32, host)),
             "remnants": (Machines, "etcd_remnants", lambda _: EtcdRemnants(SERVER_DB_DIR, ())),
             "mounts": (Mounts, "for_node", build_mounts),
+            "guard": (RestoreGuards, "is_guarded", lambda _: False),
+            "endangered": (Killall, "endangered_mounts", lambda _: ()),
+            "snapshot directory": (Killall, "snapshot_directory", lambda _: ""),
             "configuration": (Rke2, "configuration", build_configuration),
             "setup": (ServerSetups, "on_node", lambda _: build_setup()),
             "identity": (Identity, "cluster_id", lambda _: "ca:1"),

@@ -33,6 +33,10 @@ from selftests.components.world import wetopi
 
 SEAL_DIR = "/var/lib/rancher/rke2-acceptance/seal"
 SEAL = f"/bin/sh {SEAL_DIR}/seal.sh"
+KILLALL = (
+    "/bin/sh /run/rke2-acceptance/step.sh /var/lib/rancher/rke2 /usr/local/bin/rke2-killall.sh"
+)
+ENVIRONMENT = f"/run/rke2-acceptance/reset-{RUN}.env"
 TIMER = f"rke2-undo-{RUN}-F6-3"
 BOTH_COPIES = {("file", CP01, PATH), ("file", BASTION, "~/copy")}
 BOTH_MARKERS = {("marker", CP01, RUN, 1), ("marker", CP01, RUN, 2)}
@@ -50,6 +54,7 @@ def test_each_decision_of_the_restore_rests_on_the_right_queries(servers):
             *BOTH_COPIES,
             *BOTH_MARKERS,
             *on_each(CPS, "services", "machine", "mounts", "remnants", "leftovers"),
+            *on_each(CPS, "guard", "endangered", "snapshot directory"),
             *(("free bytes", host, SERVER_DB_DIR) for host in CPS),
             *((query,) for query in ("health", "members", "sizes", "configuration")),
             *((query,) for query in ("encryption", "new key", "vm snapshots")),
@@ -99,7 +104,7 @@ def test_the_whole_snapshot_is_copied_from_the_first_server_to_the_bastion(serve
     [
         ("open", CPS, f"{SEAL} open {RUN}"),
         ("stop", CPS, f"{SEAL} do {RUN} 71 systemctl stop rke2-server.service"),
-        ("killall", CPS, f"{SEAL} do {RUN} 71 /usr/local/bin/rke2-killall.sh"),
+        ("killall", CPS, f"{SEAL} do {RUN} 71 {KILLALL}"),
         ("seal", [CP02, CP03], f"{SEAL} seal {RUN}"),
         ("lift", CPS, f"{SEAL} lift {RUN}"),
         ("end", CPS, f"{SEAL} end {RUN}"),
@@ -111,6 +116,9 @@ def test_each_step_runs_in_a_unit_and_gets_the_time_of_a_stop(servers, change, h
     for host in hosts:
         request = servers.commands[f"{change} {host}"]
         options, _, command = request.command.partition(" -- ")
+        if change == "killall":
+            options = options.partition("/step.sh' && ")[2]
+            assert b"\nKILLALL_SECONDS=52.875\n" in request.stdin
         assert options.startswith(f"sudo -n systemd-run --quiet --unit=rke2-drill-{RUN}-F6-3-")
         assert (command, request.limit) == (expected, 70.5)
 
@@ -131,10 +139,10 @@ def test_the_reset_is_marked_first_and_keeps_its_output(servers):
     run_drill(servers)
     options, _, command = servers.commands[SENT_RESET].command.partition(" -- ")
     assert command == (
-        f"/bin/sh -c '{SEAL} commit {RUN} && "
-        f"exec {RKE2} server --cluster-reset --cluster-reset-restore-path={PATH}'"
+        f"/bin/sh -c 'rm -f {ENVIRONMENT}; {SEAL} commit {RUN} && "
+        f"exec {RKE2} server --cluster-reset --cluster-reset-restore-path={PATH} --etcd-s3=false'"
     )
-    assert options.startswith(f"sudo -n systemd-run --quiet --no-block --unit=rke2-reset-{RUN} ")
+    assert options.startswith(f"sudo -n {SEAL} launch {RUN} {ENVIRONMENT} --unit=rke2-reset-{RUN} ")
     outputs = [word for word in options.split() if word.startswith("--property=Standard")]
     assert outputs == [
         f"--property=StandardOutput=append:/var/lib/rancher/rke2-acceptance/reset-{RUN}.out",

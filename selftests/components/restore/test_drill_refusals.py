@@ -7,6 +7,7 @@ import pytest
 from rke2_acceptance.components.etcd.etcd import NodeEtcdView
 from rke2_acceptance.components.restore import preflight, restore
 from rke2_acceptance.components.restore.preflight import require_restore_preconditions
+from rke2_acceptance.components.restore.reset import evaluate_reset
 from rke2_acceptance.components.restore.restore import RestoreDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
@@ -78,14 +79,10 @@ def test_a_restore_makes_its_changes_in_the_safe_order(servers):
 def test_the_reset_has_its_path_and_environment_and_no_time_limit(servers):
     run_drill(servers)
     command = servers.commands[SENT_RESET].command
-    assert command.endswith(f" --cluster-reset-restore-path={PATH}'")
+    assert command.endswith(f" --cluster-reset-restore-path={PATH} --etcd-s3=false'")
     settings = ["Type=oneshot", "RemainAfterExit=yes", "TimeoutStartSec=infinity"]
-    settings += [
-        "EnvironmentFile=-/etc/default/rke2-server",
-        "EnvironmentFile=-/etc/sysconfig/rke2-server",
-        "EnvironmentFile=-/usr/local/lib/systemd/system/rke2-server.env",
-    ]
-    assert {"--no-block", *(f"--property={setting}" for setting in settings)} <= {*command.split()}
+    # The tests of seal.sh show that `launch` adds the environment of the server.
+    assert {"launch", *(f"--property={setting}" for setting in settings)} <= {*command.split()}
 
 
 def test_each_timer_asks_the_first_server_is_retried_and_stops_no_step(servers):
@@ -513,3 +510,35 @@ def test_each_server_gets_the_time_that_its_start_may_take(servers, limit, host)
     servers.override("api", PROBLEM, after=f"lift {host}", times=1)
     run_drill(servers)
     assert servers.changes == ALL_CHANGES
+
+
+@pytest.mark.parametrize(
+    ("query", "answer", "message"),
+    [("guard", True, "start guard"), ("endangered", ("/data",), "delete RKE2's data")],
+)
+def test_a_guard_or_an_unsafe_killall_on_one_server_stops_none(servers, query, answer, message):
+    servers.override(query, answer, on=CP03)
+    with pytest.raises(DrillRefusedError, match=f"{CP03}.*{message}"):
+        run_drill(servers)
+    assert servers.changes == [LOCK]
+
+
+def test_a_log_file_would_hide_the_success_of_the_reset(servers):
+    servers.override("configuration", build_configuration(log=("/var/log/rke2.log",)))
+    with pytest.raises(CheckFailedError, match="sets `log`"):
+        run_drill(servers)
+    assert servers.changes == [LOCK]
+
+
+def test_a_failed_killall_gives_its_reason(servers):
+    servers.override("killall", FAILS)
+    servers.override("step error", Reply("it timed out while unmounting /pods/b\n"))
+    with pytest.raises(InconclusiveError, match="while unmounting /pods/b"):
+        run_drill(servers)
+
+
+@pytest.mark.parametrize("error", ["permission denied", "expected sha256 [", "something new"])
+def test_a_failed_reset_names_the_place_to_which_its_caller_moved_the_database(error):
+    reason = evaluate_reset(build_reset_run(1, error), "/db/etcd-before-1").reason
+    assert "the old database is in /db/etcd-before-1" in reason
+    assert "not touched" not in reason

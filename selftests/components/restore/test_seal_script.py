@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance.components.restore import seal
+from rke2_acceptance.components.restore.reset import read_reset_functions
 from rke2_acceptance.components.restore.seal import ServerSeal
 from selftests.components.restore.fake_servers import CP01
 
@@ -24,7 +25,7 @@ DIRECTORIES = {
     "/var/lib/rancher/rke2/server": "data",
     "/etc/systemd/system": "systemd",
 }
-TOOLS = "cat chmod env flock grep ls mkdir mv rm sh sha256sum timeout touch"
+TOOLS = "cat chmod cut env flock grep ls mkdir mv rm sed sh sha256sum timeout touch"
 STAND_INS = r"""
 fails() { [ "$FAIL" ] && case "$*" in $FAIL) return 0;; esac; return 1; }
 record() { echo "$*" >>"$ROOT/calls"; ! fails "$@"; }
@@ -34,6 +35,8 @@ systemctl() {
     "show -p ActiveState "*) echo "ActiveState=$STATE";;
     "show -p Job "*) echo "Job=$JOB";;
     "show -p DropInPaths "*) echo "DropInPaths=${DROP_INS-$GUARD}";;
+    *" Environment "*) echo 'A=secret "B=x y"'; ! fails variables;;
+    *" EnvironmentFiles "*) printf '%s (ignore_errors=yes)\n' /first /second; ! fails files;;
     "--no-block start "*) STATE=$STARTED_STATE; record start;;
     "stop rke2-undo-"*) record stop-timer;;
     "reset-failed "*) ;;
@@ -102,7 +105,7 @@ class Server:
         (root / "seal").mkdir()
         # A test of the lock must not wait a minute for it.
         text = self.relocate(SCRIPT.read_text()).replace(" -w 60 ", " -w 0 ")
-        (root / "seal.sh").write_text(STAND_INS + text)
+        (root / "seal.sh").write_text(STAND_INS + read_reset_functions() + text)
 
     def relocate(self, text):
         pattern = "|".join(DIRECTORIES)
@@ -407,3 +410,23 @@ def test_only_a_complete_upload_replaces_the_script(server, servers, is_complete
     installed = server.root / "seal" / "seal.sh"
     assert installed.exists() is is_complete
     assert not is_complete or installed.stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.parametrize("failing", ["", "variables", "files"])
+def test_the_reset_is_launched_only_with_the_whole_environment_of_the_server(server, failing):
+    program = server.root / "systemd-run"
+    program.write_text('#!/bin/sh\necho "$*" >"$ROOT/calls"\n')
+    program.chmod(0o755)
+    path = f"{server.root}:{server.tools}"
+    status, files, arguments = server.run("launch run/env -- reset", (), FAIL=failing, PATH=path)
+    if failing:
+        assert (status, files, arguments) == (1, set(), [])
+        return
+    saved = server.root / "run/env"
+    assert saved.read_text() == 'A=secret\nB="x y"\n'
+    assert saved.stat().st_mode & 0o077 == 0
+    assert " ".join(arguments) == (
+        "--quiet --no-block -p KillMode=process -p Delegate=yes -p LimitNOFILE=1048576 "
+        "-p TasksMax=infinity -p EnvironmentFile=run/env -p EnvironmentFile=-/first "
+        "-p EnvironmentFile=-/second -- reset"
+    )

@@ -25,6 +25,7 @@ from selftests.components.world import AT, Reply, World, build_result, healthy
 from selftests.drills.refusals.harness import BOOT_ID, Hosts
 
 _ROOT_MOUNT = "/dev/sda1 / ext4 rw 0 0\n"
+UNIT_FILES = "\0file \0[Service]\nExecStart=/usr/local/bin/rke2 server\n"
 VOLUME_MOUNTED = Reply(f"{_ROOT_MOUNT}/dev/rbd0 /mnt/data ext4 rw 0 0\n")
 
 
@@ -85,6 +86,8 @@ class ClusterHosts(Hosts):
             # While a server is down, its etcd pod is queried through another server's API.
             return build_result(request, self._find_reply_of_any_server(command))
         defaults = {"cat /proc/mounts": _ROOT_MOUNT, "sudo -n ss ": "", "sudo -n journalctl": ""}
+        defaults["sudo -n sh -s list_endangered_mounts"] = "end\n"
+        defaults["sudo -n sh -c 'printf"] = UNIT_FILES
         for prefix, text in defaults.items():
             if command.startswith(prefix):
                 return build_result(request, Reply(text))

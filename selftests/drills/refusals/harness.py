@@ -38,6 +38,10 @@ FIRST_STEP_UNIT = "rke2-drill-me-X-1-1.service"
 NO_RESPONSE = Reply(silent="no response")
 FAILURE = Reply(stderr="it did not work", rc=1)
 
+PASSING_CHECKS = HealthChecks(
+    check_health=lambda *_: (), check_no_restore_guard=lambda *_: (), check_killall=lambda *_: ()
+)
+
 WAITING = ("loaded", "active", "waiting")
 ELAPSED = ("loaded", "active", "elapsed")
 RUNNING = ("loaded", "activating", "start")
@@ -137,7 +141,7 @@ class Hosts(World):
             show_progress=lambda _text: None,
             record_deviation=self.notes.append,
             add_note=self.notes.append,
-            checks=checks or HealthChecks(lambda _cluster, _client: ()),
+            checks=checks or PASSING_CHECKS,
         )
 
     def _answer(self, request):

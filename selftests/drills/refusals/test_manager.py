@@ -19,6 +19,7 @@ from selftests.components.world import Reply
 from selftests.drills.refusals.harness import (
     FAILURE,
     NO_RESPONSE,
+    PASSING_CHECKS,
     TARGET,
     Hosts,
     StopService,
@@ -260,7 +261,7 @@ def test_the_context_knows_which_hosts_are_reached_through_a_node(hosts):
     hosts.bastion.list_hosts_behind.return_value = ["rke-cp03"]
     admit(manager)
     drill = StopService(manager.create_context("X.1"))
-    drill.check_health = tuple
+    drill.context.checks = PASSING_CHECKS
     drill.steps = [replace(drill.steps[0], argv="systemctl reboot")]
     with pytest.raises(DrillRefusedError, match=f"reaches rke-cp03 through {TARGET}"):
         run(drill)

@@ -18,7 +18,9 @@ from selftests.drills.refusals.harness import NO_RESPONSE, other_cluster, run, r
 
 CP01, CP02, CP03 = CPS
 STOP = "systemctl stop rke2-server.service"
-KILLALL = "/usr/local/bin/rke2-killall.sh"
+KILLALL = (
+    "/bin/sh /run/rke2-acceptance/step.sh /var/lib/rancher/rke2 /usr/local/bin/rke2-killall.sh"
+)
 START = "systemctl --no-block start rke2-server.service"
 WHOLE_DRILL = ["arm", STOP, KILLALL, START, "disarm"]
 PORTS = {(ADDRESSES[CP02], 2379), (ADDRESSES[CP02], 6443)}

@@ -21,6 +21,7 @@ from selftests.drills.refusals.harness import (
     FAILURE,
     FIRST_STEP_UNIT,
     NO_RESPONSE,
+    PASSING_CHECKS,
     RUNNING,
     START,
     STOP,
@@ -94,7 +95,7 @@ def test_a_cluster_that_became_unhealthy_since_the_last_query_prevents_the_drill
     def check_health(_cluster, _client):
         return tuple(hosts.send([request])[request].text.splitlines())
 
-    context = hosts.build_context(checks=HealthChecks(check_health))
+    context = hosts.build_context(checks=replace(PASSING_CHECKS, check_health=check_health))
     request = context.units.command_on(TARGET, "problems")
     hosts.say(TARGET, "problems", Reply(""), Reply("etcd is down"))
     assert StopService(context).check_health() == ()

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
+from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
 from rke2_acceptance.health.examination.examine import MAX_NODES, examine_nodes
 from rke2_acceptance.health.examination.explain import NO_CAUSE
 from rke2_acceptance.health.examination.known_causes import Log
@@ -204,3 +205,20 @@ def test_a_gate_explains_the_server_that_it_misses(tmp_path):
     faults = [{"start-fails": {"node": SERVER, "etcd": DAMAGED}}]
     result = run_suite(tmp_path, faults, "--lab-inventory=load-balancer", "--gate=C.1")
     assert f"{SERVER}: the etcd database on this server is damaged" in result.text
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (fault("database-mounted", node=SERVER), "delete RKE2's data in `/var/lib/rancher/rke2/s"),
+        (reply(SERVER, "list_endangered_mounts", rc=1), "it is unknown whether rke2-killall.sh"),
+        (fault("restore-guard", node="server-1"), FOLLOW_THE_RESTORE),
+        (fault("database-mounted", node="server-1"), "env RKE2_DATA_DIR=/var/lib/rancher/rke2 /"),
+    ],
+)
+def test_killall_is_advised_only_where_it_is_safe(lab, change, expected):
+    damage = fault("start-fails", node=SERVER, etcd=DAMAGED)
+    fix = " ".join(examine(lab, damage, fault("old-killall", node=SERVER), change).fix)
+    assert expected in fix
+    assert ("delete its Node" in fix) == ("RKE2_DATA_DIR" in expected)

@@ -170,3 +170,10 @@ def test_a_roll_calls_a_health_check_for_one_node_or_for_the_cluster(lab):
     assert context.check_health("H13", "H16", node=first) == []
     with pytest.raises(CheckFailedError, match="cordoned"):
         context.require(lambda roll: roll.check_health("H16", node=second))
+
+
+@pytest.mark.thorough
+def test_the_guard_of_a_restore_from_another_log_cannot_be_accepted(lab):
+    lab.apply(fault("restore-guard"))
+    result = lab.run_step("before", gates=["before.health"], accepted=EVERYTHING)
+    assert "start guard of a restore" in result.failures["before.health"]

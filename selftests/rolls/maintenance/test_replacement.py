@@ -101,6 +101,12 @@ def test_a_server_that_founded_a_new_cluster_is_caught_and_can_be_rebuilt_again(
         assert gate == "node.same-cluster"
         assert "founded a new cluster" in message
         assert message.index("stop keepalived") < message.index("rke2-killall.sh")
+        assert "sudo env RKE2_DATA_DIR=/var/lib/rancher/rke2 /usr/local/bin/" in message
+
+        roll.apply(fault("old-killall", node=FIRST), fault("database-mounted", node=FIRST))
+        message = roll.find_failures("node", FIRST, gate)[gate]
+        assert f"power {FIRST} off" in message
+        assert "bin/rke2-killall.sh" not in message
 
         roll.lab.record(EventType.NODE_FAILED, FIRST)
         roll.act("next", FIRST)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
 from rke2_acceptance.components.nodes.setting_keys import get_value, is_enabled
 from rke2_acceptance.components.nodes.start_rules.named_files import check_named_files
 from rke2_acceptance.components.nodes.start_rules.sysctls import check_kernel_parameters
-from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE, Startup
+from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
@@ -38,11 +39,8 @@ def check_node_prerequisites(
     elif not startup.unit.binary:
         observed = f"{unit} starts RKE2 through a script, whose flags are not checked"
         yield Finding(observed, level=Level.WARN)
-    if any(path.endswith(f"/{RESTORE_GUARD_FILE}") for path in startup.unit.service.drop_ins):
-        yield Finding(
-            f"{unit} has the start guard of a restore that has not ended",
-            hint=Fix("start and stop nothing by hand, and see `rke2-acceptance restore status`"),
-        )
+    if (yield ctx.query(RestoreGuards).is_guarded.subquery(node)):
+        yield describe_guard(node)
     yield from check_named_files(ctx, node, startup)
     profile = get_value(settings, "profile")
     if profile == "cis" or is_enabled(settings, "protect-kernel-defaults"):

@@ -157,6 +157,10 @@ def save_snapshot(call: Invocation, name_prefix: str, now: datetime) -> int:
     name = f"{name_prefix}-{host.name}-{int(now.timestamp())}{suffix}"
     path = f"{call.host.snapshots_dir}/{name}"
     content = b"" if outcome is SnapshotSaveOutcome.EMPTY else build_snapshot(world, cluster)
+    if outcome is SnapshotSaveOutcome.DAMAGED_DATABASE:
+        # etcd hashes whatever it has read. Only the two meta pages stay intact.
+        body = content[:8192].ljust(len(content) - 32, b"\0")
+        content = body + hashlib.sha256(body).digest()
     if outcome is SnapshotSaveOutcome.COMPRESSED:
         content = _compress(name, content)
     if "/" in name or outcome is SnapshotSaveOutcome.SILENT or host.free_disk_bytes < len(content):

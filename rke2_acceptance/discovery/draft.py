@@ -84,7 +84,12 @@ class Draft:
         if node.unreachable_reason:
             return [f"left out, because {problem.observed}"]
         if node.name not in self.unidentified:
-            return [problem.observed]
+            is_explained = problem.code in {
+                FindingCode.SSH_UNREACHABLE,
+                FindingCode.SUDO_UNCONFIRMED,
+            }
+            advice = [] if is_explained else [*problem.details, *problem.hint.splitlines()]
+            return [problem.observed, *advice]
         is_unknown = node.machine_id == UNKNOWN_MACHINE_ID
         script = f"/- name: {node.name}$/,/machine_id:/{{/machine_id:/d;}}"
         return [

@@ -16,7 +16,7 @@ import msgspec
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.private_directory import PrivateDirectory
-from rke2_acceptance.discovery.nodes import reject_if_wrong_machine
+from rke2_acceptance.discovery.nodes import UNKNOWN_MACHINE_ID, reject_if_wrong_machine
 from rke2_acceptance.inventory.cluster import StopMethod
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.limits import Limits
@@ -234,6 +234,23 @@ def recall_by_server(seed: Cluster, facts: HostFacts, reports: Path) -> tuple[Cl
             if is_host and cluster.rehearsal == seed.rehearsal:
                 return cluster, node
     return None
+
+
+def combine(drafted: Cluster, remembered: Cluster | None) -> Cluster:
+    """Return the remembered cluster, or if that is outdated, the draft with what it adds."""
+    if remembered is None:
+        return drafted
+    known = {(node.name, node.address): node for node in remembered.nodes}
+    nodes = []
+    for node in drafted.nodes:
+        earlier = known.get((node.name, node.address))
+        is_same = earlier and node.machine_id in {earlier.machine_id, UNKNOWN_MACHINE_ID}
+        nodes.append(earlier if earlier and is_same else node)
+    if set(nodes) <= set(remembered.nodes):
+        return remembered
+    taken = {value for node in nodes for value in (node.name, node.address)}
+    nodes += [node for identity, node in known.items() if taken.isdisjoint(identity)]
+    return replace(drafted, nodes=tuple(nodes), network=remembered.network, parts=remembered.parts)
 
 
 def _list_remembered(reports: Path, login_key: str = "") -> Iterator[Cluster]:

@@ -75,7 +75,7 @@ def without_traceback(parse: Callable[P, T]) -> Callable[P, T]:
         failure: BaseException
         try:
             return parse(*args, **kwargs)
-        except (InconclusiveError, ParseError, KeyboardInterrupt) as error:
+        except (InconclusiveError, ParseError, KeyboardInterrupt, MemoryError) as error:
             failure = error
         except Exception as error:
             failure = RuntimeError(f"{parse.__name__} raised {type(error).__name__}")

@@ -17,6 +17,7 @@ from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.inventory.text import format_age, quote_argument, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Level, require_no_findings
+from rke2_acceptance.restore.lost_pods import describe_lost_pods
 from rke2_acceptance.restore.rolls import find_latest_upgrade
 from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource
 from rke2_acceptance.rolls.checks.snapshots import WORKSTATION
@@ -200,6 +201,7 @@ def check_losses_known(ctx: RestoreContext) -> Iterator[Finding]:
         observed = "what the restore would lose cannot be listed without a readable snapshot"
         yield Finding(observed, level=Level.UNKNOWN)
         return
+    ctx.show("pods", describe_lost_pods(ctx))
     if ctx.observation.find_api_server(ctx.attempt.uid):
         with suppress(InconclusiveError):
             losses = find_losses(ctx, ctx.contents)

@@ -144,16 +144,18 @@ def _build_undiscovered_cluster(
     # Except in a restore, the operator can name a server that has an API instead.
     is_wrong_server = isinstance(error, EtcdOnlyLoginError) and not is_restore
     if isinstance(error, ApiUnavailableError) and not is_wrong_server:
-        if known := _recall_for_login_server(config, seed, earlier, error):
-            scope = "the nodes of the last discovery were checked instead"
-            return _mark_api_down(known, reason, scope)
+        known = _recall_for_login_server(config, seed, earlier, error)
         if is_restore or config.option.write_inventory:
             try:
                 drafted = _discover_without_api(config, seed, error)
             except InconclusiveError as failure:
-                reason = Finding(str(failure))
+                reason = reason if known else Finding(str(failure))
             else:
-                return _mark_api_down(drafted, reason, "they were read from etcd's data instead")
+                scope = "they were read from etcd's data instead"
+                return _mark_api_down(storage.combine(drafted, known), reason, scope)
+        if known:
+            scope = "the nodes of the last discovery were checked instead"
+            return _mark_api_down(known, reason, scope)
         if checks_health:
             partial = describe_login_server(seed, config.stash[CLIENT])
             scope = "only this server was checked, because the other nodes are not known"

@@ -94,7 +94,7 @@ def test_init_drafts_and_gives_another_machine_no_sudo_until_it_is_confirmed(ope
     assert drafted.status == 1
     refusal = operator.run("rke2-acceptance restore before --inventory=cluster.yaml --reports=.")
     assert snapshot in refusal.screen
-    for option in ("--snapshot=SNAPSHOT", "--server=NODE", "--token-file=", '--off="server-1'):
+    for option in ("--snapshot=SNAPSHOT", "--server=server-2", "--token-file=", '--off="server-1'):
         assert option in refusal.screen.strip().splitlines()[-1]
     assert "sudo" not in "".join(operator.lab.list_commands("server-3")[earlier:])
 
@@ -106,6 +106,7 @@ def test_init_drafts_and_gives_another_machine_no_sudo_until_it_is_confirmed(ope
 
 def test_an_earlier_discovery_is_found_through_another_server(operator):
     assert operator.start("health", "--check=clocks", host="server-1").status == 0
+    operator.on(SURVIVOR, f"rm -r {DATA_DIR}/server/db/snapshots")
     operator.lose_quorum()
     assert "agent-4" in operator.start("restore", "status").text
     assert len(list(operator.directory.glob("my reports/*/apply-log.jsonl"))) == 1

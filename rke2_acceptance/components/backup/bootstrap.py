@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.saved_token import SERVER_TOKEN_PATH, hash_password
+from rke2_acceptance.components.backup.token_forms import recognize_form
 from rke2_acceptance.queries import x509
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 
@@ -83,6 +84,13 @@ def open_bootstrap(keyspace: Keyspace, token: SavedToken) -> Bootstrap:
             return _parse_files(decrypt_bootstrap(keyspace.read(key), password))
     if not all(re.fullmatch("[0-9a-f]{12}", key.removeprefix(_KEY_PREFIX)) for key in keys):
         raise UnverifiableError("the name of the bootstrap data has an unknown format")
+    if form := recognize_form(token.text):
+        name, fix = form
+        raise SnapshotError(
+            "the token does not open the snapshot's bootstrap data",
+            f"its file looks like {name}, but must contain the token and nothing else",
+            fix=fix,
+        )
     raise SnapshotError(
         "the token does not open the snapshot's bootstrap data",
         _explain_wrong_token(token),
@@ -94,8 +102,6 @@ def _explain_wrong_token(token: SavedToken) -> str:
     """Return the likely reason why a token does not fit."""
     if token.user == "node":
         return "this is the token of the agents, but a restore needs that of the servers"
-    if "\n" in token.text or token.text.startswith(("token:", '"', "'")):
-        return "the file must contain nothing else, such as quotes, a YAML key or further lines"
     return "it belongs to another cluster, or it was rotated between the snapshot and its saving"
 
 

@@ -54,6 +54,7 @@ class Contents:
         objects: The number of objects by resource, such as `secrets` or `plans.upgrade.cattle.io`.
         plans: The Plans of the system-upgrade-controller.
         keys: Every key of etcd, with the revision of its last change.
+        pod_uids: The UIDs of the pods, or None if one is encrypted or cannot be parsed.
     """
 
     revision: int
@@ -64,6 +65,7 @@ class Contents:
     objects: dict[str, int]
     plans: tuple[UpgradePlan, ...]
     keys: Mapping[str, int] = field(repr=False)
+    pod_uids: frozenset[str] | None = field(default=None, repr=False)
 
 
 def describe_contents(keyspace: Keyspace) -> Contents:
@@ -83,6 +85,7 @@ def describe_contents(keyspace: Keyspace) -> Contents:
     renewals |= read_all("leases/kube-system", _parse_renewal)
     nodes = read_all("minions", _parse_kubelet_version)
     plans = read_all("upgrade.cattle.io/plans", lambda value: decode(value.decode(), UpgradePlan))
+    pod_uids = read_all("pods", _parse_uid).values()
     counts = Counter(split_key(key)[0] for key in keyspace if key.startswith(REGISTRY))
     return Contents(
         revision=keyspace.revision,
@@ -93,6 +96,7 @@ def describe_contents(keyspace: Keyspace) -> Contents:
         objects={clean_name(resource): count for resource, count in counts.most_common()},
         plans=tuple(filter(None, plans.values())),
         keys=keyspace,
+        pod_uids=frozenset(filter(None, pod_uids)) if all(pod_uids) else None,
     )
 
 

@@ -7,10 +7,11 @@ import io
 import os
 import stat
 import struct
+import tarfile
 import zipfile
 import zlib
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
 from typing import IO, BinaryIO, Final, TypeAlias
 
@@ -31,6 +32,7 @@ _ALWAYS_UNPACKED_BYTES: Final = 128 * 2**20
 _CHUNK_BYTES: Final = 2**18
 _TRAILER_BYTES: Final = hashlib.sha256().digest_size
 _ZIP_MAGIC: Final = (b"PK\3\4", b"PK\5\6")
+_TAR_MAGIC_OFFSET: Final = 257
 _OTHER_FORMATS: Final = {
     b"\x1f\x8b": "gzip data",
     b"\x28\xb5\x2f\xfd": "zstd data",
@@ -40,6 +42,7 @@ _OTHER_FORMATS: Final = {
     b"PK": "an archive inside an archive",
     b"<": "XML or HTML, such as the error page of a download",
 }
+_SEE_MANUAL: Final = 'See "Going back to the saved state" in docs/recovery.md.'
 _COPY_AGAIN: Final = "Do not restore this file. Copy the snapshot again, or verify another one."
 
 
@@ -154,7 +157,11 @@ class _Receiver:
         sizes = f"it has {self._size:,} bytes, expected {expected:,}"
         if self._size >= meta.database_bytes and self._size % meta.page_size == 0:
             observed = "the file is a database without a hash, which RKE2 does not restore"
-            raise SnapshotError(observed, "it may be a copy of etcd's own file, member/snap/db")
+            raise SnapshotError(
+                observed,
+                "it may be a copy of etcd's own file, member/snap/db",
+                fix=f"Use a snapshot, or if there is none, make this file into one. {_SEE_MANUAL}",
+            )
         if self._size < expected:
             raise SnapshotError("the file is truncated", sizes, fix=_COPY_AGAIN)
         if self._size % meta.page_size != _TRAILER_BYTES:
@@ -171,6 +178,8 @@ def _require_meta(header: bytes) -> Meta:
         return meta
     if not header:
         raise SnapshotError("the file is empty", fix=_COPY_AGAIN)
+    if header[_TAR_MAGIC_OFFSET:].startswith(b"ustar"):
+        raise _describe_tar(header)
     for magic, description in _OTHER_FORMATS.items():
         if header.startswith(magic):
             raise SnapshotError(
@@ -178,6 +187,31 @@ def _require_meta(header: bytes) -> Meta:
                 fix="If a snapshot is inside, unpack or decrypt it, and verify the result.",
             )
     raise SnapshotError("the file is not an etcd snapshot, or its header is destroyed")
+
+
+def _describe_tar(header: bytes) -> SnapshotError:
+    """Return the error for a tar archive, which may be what a restore has saved."""
+    name = ""
+    with (
+        suppress(tarfile.TarError, ValueError, OverflowError),
+        tarfile.open(fileobj=io.BytesIO(header[:HEADER_BYTES]), mode="r:") as archive,
+    ):
+        name = next((member.name for member in archive), "")
+    if name.partition("/")[0] == "etcd":
+        return SnapshotError(
+            "the file is a tar archive of a server's etcd directory, and not a snapshot",
+            "a restore saves this when etcd has no quorum",
+            fix=f"Keep it: its database can be made into a snapshot. {_SEE_MANUAL}",
+        )
+    if name.startswith("before-restore-"):
+        return SnapshotError(
+            "the file is a tar archive with the snapshot that was saved before a restore",
+            fix=f"Unpack it with `tar -xvf`, and name the file that was inside. {_SEE_MANUAL}",
+        )
+    return SnapshotError(
+        "the file is not an etcd snapshot: it looks like a tar archive",
+        fix="If a snapshot is inside, unpack it, and verify the result.",
+    )
 
 
 def _unpack(file: RandomAccess, spool: EncryptedSpool, progress: Progress) -> Image:

@@ -18,6 +18,12 @@ from rke2_acceptance.queries.secrets import register_secret, without_traceback
 SERVER_TOKEN_PATH: Final = "/var/lib/rancher/rke2/server/token"
 _MAX_BYTES: Final = 16 * 1024
 _JOIN_TOKEN: Final = re.compile(r"[a-z0-9]{6}\.[a-z0-9]{16}")
+_ENCRYPTED_FORMS: Final = {
+    "SOPS": rb"ENC\[AES256_GCM,data:",
+    "Ansible Vault": rb"\$ANSIBLE_VAULT",
+    "age": rb"\A(age-encryption|-----BEGIN AGE )",
+    "PGP or a similar program": rb"\A-----BEGIN ",
+}
 _SAVE_IT: Final = Fix(f"Use a private copy of a server's {SERVER_TOKEN_PATH}.")
 
 
@@ -97,11 +103,13 @@ def read_saved_token(path: Path) -> SavedToken:
         place = f" in {quote_argument(str(path.parent))}" if os.path.isdir(path.parent) else ""  # noqa: PTH112
         observed = f"the saved token's file{place} cannot be read: {error.strerror}"
         raise InconclusiveError(Finding(observed, hint=_SAVE_IT)) from None
+    for program, pattern in _ENCRYPTED_FORMS.items():
+        if re.search(pattern, data):
+            hint = Fix("Decrypt only the token into a private file or a pipe, and name that.")
+            observed = f"the saved token's file is encrypted with {program}"
+            raise InconclusiveError(Finding(observed, hint=hint))
     if len(data) > _MAX_BYTES:
         raise InvalidTokenError(f"is larger than {_MAX_BYTES // 1024} KiB")
-    if data.startswith((b"$ANSIBLE_VAULT", b"-----BEGIN ", b"age-encryption")):
-        hint = Fix("Decrypt it into a private file or a pipe, and name that instead.")
-        raise InconclusiveError(Finding("the saved token's file is encrypted", hint=hint))
     is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
         return parse_saved_token(data.decode("utf-16" if is_utf16 else "utf-8-sig"))

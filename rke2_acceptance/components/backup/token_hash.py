@@ -9,6 +9,7 @@ from rke2_acceptance.components.backup.saved_token import (
     InvalidTokenError,
     read_saved_token,
 )
+from rke2_acceptance.components.backup.token_forms import recognize_form
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Level, Urgency
@@ -29,8 +30,9 @@ def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iter
     path = ctx.cluster.controller.get("node_token")
     if path is None:
         return
+    details = [f"the inventory names {path}"]
     try:
-        saved_hash = read_saved_token(path).short_hash
+        token = read_saved_token(path)
     except InvalidTokenError as error:
         observed = str(error)
     except InconclusiveError as error:
@@ -45,8 +47,10 @@ def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iter
             _, current = ctx.query(Tokens).current(ctx.cluster.control_planes, "token")
             needed_hash = current.password
             observed = "the saved token is not the servers', so it cannot restore their snapshots"
-        if needed_hash.startswith(saved_hash):
+        if needed_hash.startswith(token.short_hash):
             return
+        if form := recognize_form(token.text):
+            details.append(f"that file looks like {form[0]}, but must contain only the token")
     fix = (
         f"Keep that file for older snapshots, and save a server's {SERVER_TOKEN_PATH} in its "
         "place. If you have just rotated and saved the token, take a new snapshot instead."
@@ -56,7 +60,7 @@ def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iter
         code="H6.unrestorable",
         where="snapshots",
         urgency=Urgency.AT_RISK,
-        details=[f"the inventory names {path}"],
+        details=details,
         hint=Fix(fix),
     )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -79,6 +80,11 @@ class Verification:
         except OSError as error:
             observed = f"the snapshot cannot be read: {error.strerror}"
             fix = "Check the file's path, its permissions and its disk."
+            findings.append(UnverifiableError(observed, fix=fix).finding)
+        except MemoryError as error:
+            traceback.clear_frames(error.__traceback__)
+            observed = "this workstation ran out of memory while it read the snapshot"
+            fix = "Free some memory or raise the memory limit, and verify it again."
             findings.append(UnverifiableError(observed, fix=fix).finding)
         self.results[aspect] = [Finding(finding, code=aspect.value) for finding in findings]
 

@@ -15,6 +15,7 @@ import pytest
 from _pytest.config import get_config
 
 from rke2_acceptance.inventory.argument_errors import RejectedArgumentsError
+from rke2_acceptance.inventory.exhaustion import describe_exhaustion
 from rke2_acceptance.inventory.installation import SUITE_DIR
 
 if TYPE_CHECKING:
@@ -53,6 +54,13 @@ def pytest_cmdline_parse() -> Generator[None, pytest.Config, pytest.Config]:
         if match := re.match(r"usage: .*?: error: ([^\n]*)", str(error), re.DOTALL):
             raise RejectedArgumentsError(match[1]) from None
         raise
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_internalerror(excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+    """Leave a lack of memory or space to the command, which reports it without a traceback."""
+    if describe_exhaustion(excinfo.value):
+        raise excinfo.value
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:

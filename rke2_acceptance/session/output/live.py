@@ -15,6 +15,7 @@ from rke2_acceptance.applylog.describe import format_api_label
 from rke2_acceptance.applylog.escaping import escape_invisible_and_newlines, to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.drills.recovery import RECOVERY_LABELS
+from rke2_acceptance.inventory.exhaustion import LostOutput
 from rke2_acceptance.report.layout import wrap_text
 from rke2_acceptance.session.arguments.options import Terminal
 
@@ -149,11 +150,14 @@ class LiveLine:
 
 
 def _write(fd: int | None, text: str) -> None:
-    """Write the text and ignore errors, because a closed terminal must not end a drill."""
+    """Write the text and raise nothing, because a closed terminal must not end a drill."""
     remaining = text.encode("utf-8", errors="replace")
-    with suppress(OSError):
+    try:
         while fd is not None and remaining:
             remaining = remaining[os.write(fd, remaining) :]
+    except OSError as error:
+        if fd == Terminal.stdout_fd:
+            LostOutput.record(error)
 
 
 def _make_printable(text: str) -> str:

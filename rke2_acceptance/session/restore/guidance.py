@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import textwrap
 from typing import TYPE_CHECKING, Final
 
 import pytest
@@ -18,7 +19,6 @@ from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import quote_argument
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import split_into_findings
-from rke2_acceptance.report.layout import wrap_text
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.observation import RestoreObserver
 from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource, list_numbered_paths
@@ -33,10 +33,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from rke2_acceptance.restore.context import RestoreRequest
-    from rke2_acceptance.restore.state import NodeState
+    from rke2_acceptance.restore.state import AttemptRecord, NodeState
     from rke2_acceptance.session.restore.target import StoredDraft
     from rke2_acceptance.transport.remote_client import RemoteClient
 
+_WIDTH: Final = 100
 _PLACEHOLDERS: Final = {
     "SNAPSHOT": "the snapshot's name or path",
     "NODE": "the server",
@@ -74,6 +75,16 @@ def _needs_confirmation(request: RestoreRequest, stored: StoredDraft) -> bool:
     return is_from_etcd or bool(draft.wiped or draft.unidentified)
 
 
+def _find_open_restore(servers: list[NodeState]) -> AttemptRecord | None:
+    """Return the restore that a colleague can take over, which is possible until `after` passes."""
+    ended = {earlier for state in servers for earlier in state.record.replaces}
+    for state in servers:
+        if "cancelled" in state.markers or (state.shared and state.shared.is_over):
+            ended.add(state.record.id)
+    records = (state.record for state in servers if state.has_open_attempt or state.shared)
+    return next((record for record in records if record.id not in ended), None)
+
+
 class _Guidance:
     """Collects the explanations, the commands that fetch files, and the step's own options."""
 
@@ -89,8 +100,7 @@ class _Guidance:
         self._options = read_options(config, request.step)
         self._lines = [f"restore {request.step} cannot begin yet. Nothing was changed."]
         self._commands: list[str] = []
-        servers = self._observation.servers
-        self._open = next((state.record for state in servers if state.has_open_attempt), None)
+        self._open = _find_open_restore(self._observation.servers)
 
     def format(self, stored: StoredDraft | None) -> str:
         """Return the whole message."""
@@ -101,7 +111,7 @@ class _Guidance:
             self._complete_server()
             self._complete_snapshot()
             self._complete_token()
-            if not self._open:
+            if not self._open or self._request.replaced:
                 self._complete_statements()
         words = [COMMAND_NAME, "restore", self._request.step, *map(shlex.quote, target_options)]
         words += self._format_options()
@@ -111,13 +121,14 @@ class _Guidance:
             if any(word.endswith((f"={name}", f': {name}"')) for word in words)
         ]
         if replacements:
-            self._explain(f"In the last command, replace {', and '.join(replacements)}.")
+            self._explain(f"In the last command, replace {'; '.join(replacements)}.")
         self._explain("Run on this workstation:", *self._commands, " ".join(words))
         return "\n".join(map(sanitize_output_line, self._lines))
 
     def _explain(self, paragraph: str, *rows: str) -> None:
         """Add a paragraph, and indented rows that are not wrapped."""
-        self._lines += ["", *wrap_text("", paragraph), *(f"  {row}" for row in rows)]
+        wrapped = textwrap.wrap(paragraph, _WIDTH, break_long_words=False, break_on_hyphens=False)
+        self._lines += ["", *wrapped, *(f"  {row}" for row in rows)]
 
     def _explain_draft(self, stored: StoredDraft) -> list[str]:
         """List the nodes, and return the options with which the next command names them."""
@@ -157,7 +168,7 @@ class _Guidance:
             answering = [name for name in names if name in self._observation.nodes]
             choices = ", ".join(answering or names)
             self._explain(f"--server must name the server to restore on: {choices}")
-            self._options["--server"] = "NODE"
+            self._options["--server"] = answering[0] if len(answering) == 1 else "NODE"
 
     def _complete_snapshot(self) -> None:
         """Fetch the named snapshot if only a host has it, or else list the snapshots."""
@@ -167,7 +178,7 @@ class _Guidance:
             self._observation.servers,
             target.get_download_directory(self._config),
         )
-        source = finder.locate(name) if name else self._locate_uploaded_snapshot(finder)
+        source = (finder.locate(name) if name else None) or self._locate_uploaded_snapshot(finder)
         if source and (file := source.remote):
             self._fetch(
                 "The snapshot is not on this workstation.", file.host, file.path, source.path
@@ -190,13 +201,14 @@ class _Guidance:
 
     def _complete_token(self) -> None:
         """Fetch a server's token if none was named."""
-        if given := self._options.get("--token-file"):
+        given = str(self._request.token_file or "")
+        if os.path.exists(given):  # noqa: PTH110 (`Path.exists` raises some errors)
             if not target.can_be_read_again(given):
                 self._options["--token-file"] = "PATH"
             return
-        if self._request.token_file:
-            return
-        problem = "--token-file is missing. It names the server token of the snapshot's time."
+        # The name is not repeated, because it is the token itself if that was passed by mistake.
+        problem = "The token's file does not exist." if given else "--token-file is missing."
+        problem += " A restore needs the server token of the snapshot's time."
         server = self._find_server_with_token()
         if server is None:
             self._explain(f"{problem} No server that has answered has one, so use your saved copy.")
@@ -224,12 +236,12 @@ class _Guidance:
         request = self._request
         declared = {*request.off, *request.destroyed, *request.back}
         nodes = self._cluster.nodes if request.is_rollback else self._cluster.control_planes
+        reasons = {**self._observation.unreachable, **self._observation.unreachable_agents}
         silent = [
             node.name
             for node in nodes
-            if node.name not in declared
-            and (reason := self._observation.unreachable.get(node.name))
-            and split_into_findings(reason)[0].code == FindingCode.SSH_UNREACHABLE
+            if node.name in reasons.keys() - declared
+            and split_into_findings(reasons[node.name])[0].code == FindingCode.SSH_UNREACHABLE
         ]
         if not self._observation.servers:
             return  # The fault is more likely on the way to the cluster.
@@ -239,6 +251,11 @@ class _Guidance:
                 "powered off and cannot start by itself. Being unreachable is not enough."
             )
             self._add_statements("--off", silent)
+        members = {node.name for node in self._cluster.etcd_nodes}
+        off = (members & {*silent, *request.off}) - request.destroyed.keys()
+        if len(off) > len(members) // 2 and "off-majority" not in request.accepted:
+            self._explain("If those servers start again, they form a quorum with the old data.")
+            self._add_statements("--accept", ["off-majority"])
         risks = [name for name in ("quorum", "loss") if name not in request.accepted]
         if risks and not any(state.is_api_ready for state in self._observation.servers):
             self._explain(

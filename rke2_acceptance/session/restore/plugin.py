@@ -156,10 +156,17 @@ def restore_run(pytestconfig: pytest.Config, run: Run) -> RestoreRun:
     inventory = stored.path if stored and not stored.draft.wiped else None
     options = list_target_options(pytestconfig, inventory)
     if stored and stored.draft.wiped:
-        run.add_note(
-            f"{', '.join(stored.draft.wiped)} seems to be wiped, and cannot be identified. If its "
-            f"address in {stored.path} is right, use that file as --inventory in place of --ssh."
-        )
+        command = [
+            COMMAND_NAME,
+            "restore",
+            "status",
+            *list_target_options(pytestconfig, stored.path),
+        ]
+        for node in map(run.cluster.node, stored.draft.wiped):
+            run.add_note(
+                f"{node.name} seems to be wiped. If {node.address} is its address, this allows "
+                f"sudo there: `{shlex.join(command)}`"
+            )
     return RestoreRun(
         request=pytestconfig.stash[_REQUEST],
         workspace=get_workspace(pytestconfig),

@@ -13,17 +13,13 @@ list_bundles() {
     { BUNDLES=$(run_runc list 2>/dev/null) || BUNDLES=$(run_runc list); } &&
         echo "$BUNDLES" | sed -n -E "s/^([^ ]+) +[0-9]+ +(running|paused) +([^ ]+).*/\\1 \\3/p"
 }
-read_annotation() {
-    grep -soE "\"io[.]kubernetes[.]cri[.]$2\": ?\"[a-z0-9.-]+\"" "$1/config.json" |
-        head -n 1 | cut -d '"' -f 4
-}
 # Prints `ID TYPE NAMESPACE/POD` for each live container in a namespace of the platform.
 list_containers() {
+    KEYS="io[.]kubernetes[.]cri[.](container-type|sandbox-name|sandbox-namespace)"
     LIVE=$(list_bundles) && echo "$LIVE" | while read -r CONTAINER BUNDLE; do
-        NAMESPACE=$(read_annotation "$BUNDLE" sandbox-namespace | grep -xE "$PLATFORM_NAMESPACES")
-        [ -z "$NAMESPACE" ] || echo "$CONTAINER" "$(read_annotation "$BUNDLE" container-type)" \
-            "$NAMESPACE/$(read_annotation "$BUNDLE" sandbox-name)"
-    done
+        set -- $(grep -soE "\"$KEYS\": ?\"[a-z0-9.-]+\"" "$BUNDLE/config.json" | sort | cut -d '"' -f 4)
+        echo "$CONTAINER $1 $3/$2 $#"
+    done | sed -n -E "s,^([^ ]+ [^ ]+ ($PLATFORM_NAMESPACES)/[^ ]+) 3\$,\\1,p"
 }
 # The first argument is a number of attempts, which are a second apart. The others are the command.
 retry() {

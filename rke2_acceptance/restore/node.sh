@@ -403,6 +403,7 @@ step_refresh() {
 }
 
 step_hold_plan() {
+    require_open
     require_started
     run_kubectl label nodes --all --overwrite "plan.upgrade.cattle.io/$1=disabled"
 }

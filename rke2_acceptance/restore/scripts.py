@@ -77,6 +77,12 @@ def build_observation_script(node: Node, paths: Rke2Paths) -> str:
     )
 
 
+def build_node_script(cluster: Cluster, attempt: Attempt, state: NodeState) -> str:
+    """Return the script that has the node's settings and steps."""
+    parts = [read_killall_functions(), read_reset_functions(), *map(read_script, _STEP_SCRIPTS)]
+    return _format_assignments(_list_step_variables(cluster, attempt, state)) + "\n".join(parts)
+
+
 def build_guard_script(
     cluster: Cluster, attempt: Attempt, state: NodeState, step: str = "guard"
 ) -> str:
@@ -85,10 +91,7 @@ def build_guard_script(
     It is one compound command, so a shell that receives only a part of it runs nothing.
     """
     path = get_script_path(attempt.id, state.name)
-    steps = _format_assignments(_list_step_variables(cluster, attempt, state))
-    steps += "\n".join(
-        [read_killall_functions(), read_reset_functions(), *map(read_script, _STEP_SCRIPTS)]
-    )
+    steps = build_node_script(cluster, attempt, state)
     return f"""{{
 if [ "$(cat /etc/machine-id) $(uname -n)" != {shlex.quote(state.machine)} ]; then
     echo "refused, because this host is not {state.name}" >&2
@@ -142,8 +145,8 @@ def _list_step_variables(cluster: Cluster, attempt: Attempt, state: NodeState) -
 
 
 def _format_assignments(variables: Mapping[str, str]) -> str:
-    """Return one line of shell for each variable."""
-    return "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
+    """Return a paragraph of shell with one line for each variable."""
+    return "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items()) + "\n"
 
 
 def _format_url_host(node: Node) -> str:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.restore import COMMANDS, RESTORE_ID
+from rke2_acceptance.applylog.restore import COMMANDS, HEADLINE, RESTORE_ID
 from rke2_acceptance.gates import FREEZE_ADVICE
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_first_names
@@ -263,6 +263,9 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
     else:
         ctx.conclude("No restore is open.")
     record_summary(ctx, decision)
+    if observation.answering or observation.unreachable or observation.unreachable_agents:
+        # The findings take the place of the headline.
+        ctx.show("note", [ctx.facts[HEADLINE]])
     for name, source in observation.answering.items():
         yield Finding(f"{name} is declared off, but answers {source}")
     for reason in (*observation.unreachable.values(), *observation.unreachable_agents.values()):
@@ -278,7 +281,6 @@ def _show_takeover(ctx: RestoreContext) -> None:
         f"--snapshot={attempt.snapshot_name or 'FILE'}",
         f"--server={attempt.server}",
         *(["--rollback", f"--to={attempt.version}"] if attempt.version else []),
-        "--token-file=PATH",
         "--authorize=NAME",
     ]
     command = f"{ctx.run.format_command('before')} {shlex.join(options)}"

@@ -38,14 +38,21 @@ def _list_decisions(
 ) -> Iterator[Decision | None]:
     """Yield the decision for each step of the way back, or None if that step is done."""
     yield build_stop(conditions.check_nodes_accounted_for(observation))
-    remaining = [
+    ids = {attempt.id, *attempt.replaces} - {""}
+    involved = [
         state
         for state in observation.nodes.values()
-        if state.is_held and state.record.id in {attempt.id, *attempt.replaces}
+        if state.record.id in ids
+        and (state.is_held or "cancelled" in state.markers or state.record.id == attempt.id)
     ]
+    remaining = [state for state in involved if state.is_held]
+    is_rollback = attempt.version or any(
+        entry.record.version
+        for entry in observation.history
+        if entry.record.id in ids and not entry.is_over
+    )
     yield from (conditions.wait_for_command(state) for state in remaining if state.is_busy)
     # Once every guard has been removed by hand, nothing is left that could start a second cluster.
-    involved = observation.list_marked(attempt.id, "record")
     if remaining or any("cancelled" not in state.markers for state in involved):
         yield build_stop(_check_way_back_exists(attempt, observation))
     if any(state.is_server for state in remaining):
@@ -58,7 +65,7 @@ def _list_decisions(
     if deciding:
         title = "Cancel the attempt, so that its reset is refused"
         yield Action(title, tuple(_build_command(state, "cancel") for state in deciding))
-    if attempt.version:
+    if is_rollback:
         yield from rollback.list_reinstallations(attempt, remaining)
     vanished = list(baselines.check_databases_exist(attempt, remaining))
     commands = tuple(
@@ -82,11 +89,11 @@ def _list_decisions(
         )
         for state in remaining
     )
-    if attempt.version or any(state.has_old_script for state in involved):
+    if is_rollback or any(state.has_old_script for state in involved):
         yield build_stop(conditions.describe_unreachable(observation.unreachable_agents))
     if "unrecovered" not in attempt.accepted:
         yield from (_wait_until_back(cluster, attempt, state) for state in involved)
-        if attempt.version:
+        if is_rollback:
             yield from rollback.list_uncordons(attempt, observation)
 
 

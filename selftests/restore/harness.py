@@ -115,6 +115,7 @@ class StepResult:
     headline: str = ""
     commands: list = field(default_factory=list)
     steps: list = field(default_factory=list)
+    observation: object = None
     rows: list = field(default_factory=list)
 
     @property
@@ -253,8 +254,21 @@ class RestoreLab:
     def step(self, name, **options):
         """Run the gates of a step in order, and return a `StepResult`."""
         import_module(f"tests.restore.test_{name}")
+        run = self._build_run(name, **options)
+        result = StepResult()
+        stopped = set()
+        tasks = STEPS[name].expand(self.workspace.load() or run.attempt, self.cluster).tasks
+        for task, declared in tasks:
+            if stopped.intersection(task.waits_for) or not self._run_gate(declared, run, result):
+                stopped.add(task.key)
+        result.observation = run.observation
+        for line in result.commands:
+            result.steps += list_printed_steps(line, self.directory)
+        return result
+
+    def _build_run(self, name, **options):
         client = LabClient(self)
-        run = RestoreRun(
+        return RestoreRun(
             RestoreRequest(name, **{"may_wait": False} | options),
             self.workspace,
             client,
@@ -266,15 +280,14 @@ class RestoreLab:
             "restore {}".format,
             self.directory,
         )
-        result = StepResult()
-        stopped = set()
-        tasks = STEPS[name].expand(self.workspace.load() or run.attempt, self.cluster).tasks
-        for task, declared in tasks:
-            if stopped.intersection(task.waits_for) or not self._run_gate(declared, run, result):
-                stopped.add(task.key)
-        for line in result.commands:
-            result.steps += list_printed_steps(line, self.directory)
-        return result
+
+    def build_context(self, attempt, observation, **options):
+        """Return a context for calling one check on a changed observation."""
+        run = self._build_run("before", **options)
+        run.attempt = attempt
+        run.observation = observation
+        client = PathLookupClient(self.cluster, run.client)
+        return RestoreContext(self.cluster, client, "", datetime.now(UTC), {}, run, wait=self._wait)
 
     def _run_gate(self, declared, run, result):
         """Add a gate's outcome to the result, and return whether the step may go on."""

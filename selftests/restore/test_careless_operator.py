@@ -1,11 +1,13 @@
-"""Whatever an operator does with the printed commands, the cluster and its data stay safe.
+"""Whatever operators do with the printed commands, the data stays safe and a way out is left.
 
-The operator skips commands, repeats those of any earlier step in any order, asks for the way back
-without taking it, and reboots hosts. The invariants are read from the lab, not from the suite.
+They skip commands, repeat those of any earlier step in any order, ask for the way back without
+taking it, reboot hosts, take over from each other, and reset etcd by hand. Commands also fail on
+single nodes. The invariants are read from the lab, not from the suite.
 """
 
 import os
 import random
+import re
 
 import pytest
 
@@ -25,14 +27,17 @@ def list_databases(world):
     }
 
 
-class CarelessOperator:
-    def __init__(self, lab, generator):
+class CarelessOperators:
+    def __init__(self, lab, generator, server):
         self.lab = lab
         self.generator = generator
+        self.server = server
         self.printed = []
         self.old_cluster = lab.world.etcd[0]
         self.old_databases = list_databases(lab.world)
         self.attempt = lab.workspace.load()
+        self.replacements = 0
+        self.manual_resets = 0
 
     def require_safety(self):
         world = self.lab.world
@@ -43,32 +48,66 @@ class CarelessOperator:
             namespace = world.get_cluster_store(cluster).get("Namespace", "", "kube-system")
             assert namespace["metadata"]["uid"] == self.attempt.uid, "an empty cluster"
         assert self.old_databases <= list_databases(world), "a database was lost"
-        assert len(world.etcd) <= 2, "a second reset"
-        if len(world.etcd) == 2:
+        resets = len(world.etcd) - 1
+        assert resets <= 1 + self.replacements, "a second reset without --replace"
+        if resets:
             assert self.old_cluster.key not in running, "the old cluster runs after the reset"
             archives = self.lab.directory.glob("before-restore-*.tar")
             assert any(path.stat().st_size for path in archives), "nothing is off the servers"
 
     def act(self, commands):
         generator = self.generator
-        chosen = [line for line in commands if generator.random() < 0.8]
+        chosen = [line for line in commands if generator.random() < 0.85]
         self.printed += commands
-        chosen += generator.choices(self.printed, k=4)
+        chosen += generator.choices(self.printed, k=2)
         generator.shuffle(chosen)
         for line in chosen:
-            self.lab.try_command(line)
-            if generator.random() < 0.08:
-                self.reboot(generator.choice(self.lab.cluster.nodes).name)
+            host = self.lab.world.hosts[generator.choice(self.lab.cluster.nodes).name]
+            self.run(line, host if generator.random() < 0.2 else None)
+            # Until its guard is installed, nothing can keep a wiped server from founding a cluster.
+            if generator.random() < 0.08 and host.files.exists("/var/lib/rke2-restore/current"):
+                self.lab.call(power.schedule_reboot, self.lab.world, host)
             self.lab.pass_time(generator.choice([0.0, 0.3, 3.0]))
             self.require_safety()
         self.lab.pass_time()
         self.require_safety()
 
-    def reboot(self, name):
-        host = self.lab.world.hosts[name]
-        # Until its guard is installed, nothing can keep a wiped server from founding a cluster.
-        if host.files.exists("/var/lib/rke2-restore/current"):
-            self.lab.call(power.schedule_reboot, self.lab.world, host)
+    def run(self, line, broken_host):
+        """Run a line. On the broken host, a step fails at its start or halfway through."""
+        if broken_host is None:
+            self.lab.try_command(line)
+            return
+        path = f"/usr/bin/{self.generator.choice(['flock', 'mv', 'sync', 'systemd-run'])}"
+        program = broken_host.files.get_entry(path)
+        broken_host.files.add_binary(path, "false")
+        self.lab.try_command(line)
+        broken_host.files.put(path, program)
+
+    def take_over(self):
+        """Change the workstation. The colleague knows only the snapshot, and accepts nothing."""
+        attempt_id = self.lab.workspace.load().id
+        self.lab.hand_over(self.generator.choice(["first", "second"]))
+        assert self.lab.begin(server=self.server) == attempt_id
+
+    def reset_by_hand(self):
+        snapshot = f"{SERVER_DIR}/restore-{self.attempt.id}/snapshot"
+        self.lab.on(self.server, f"mkdir -p {SERVER_DIR}/db/etcd")
+        self.lab.on(
+            self.server, f"rke2 server --cluster-reset --cluster-reset-restore-path={snapshot}"
+        )
+        self.manual_resets += 1
+
+    def decide(self, stop):
+        """Take the decision that a STOP names. A STOP that names none fails the test."""
+        if risk := re.search(r'--accept="(regained-quorum)', stop.text):
+            self.lab.accept(risk[1])
+            return
+        replaced = re.search(r'--replace="([\w-]+):', stop.text)
+        assert replaced, f"no way out: {stop.text}"
+        self.lab.begin(
+            server=self.server, accepted=WITHOUT_API, replaced={replaced[1]: "as advised"}
+        )
+        self.replacements += 1
 
 
 @pytest.mark.thorough
@@ -77,26 +116,36 @@ def test_no_order_of_printed_commands_endangers_the_cluster(lab, seed):
     generator = random.Random(seed)
     servers = [FIRST, SECOND, THIRD]
     lab.destroy_data(*generator.sample(servers, seed % 3))
-    options = {"server": generator.choice(servers), "accepted": WITHOUT_API}
-    lab.begin(**options)
-    operator = CarelessOperator(lab, generator)
-    wavers = seed % 4 == 3
-    for _ in range(80):
+    server = generator.choice(servers)
+    lab.hand_over("first")
+    lab.begin(server=server, accepted=WITHOUT_API)
+    operators = CarelessOperators(lab, generator, server)
+    for _ in range(120):
         result = lab.step("next")
+        is_recorded = result.observation.list_marked(lab.workspace.load().id, "record")
         if "was abandoned" in result.text:
             result = lab.step("abandon")
-        elif wavers and "Reset etcd" in result.headline:
+        elif seed % 4 == 3 and "Reset etcd" in result.headline and not operators.replacements:
             # Both the reset and its cancellation are now among the printed commands.
             result.commands += lab.step("abandon").commands
-            lab.begin(**options)
-        operator.act(result.commands)
-        if not result.commands:
+            lab.begin(server=server)
+        elif seed % 4 == 2 and "Reset etcd" in result.headline and not operators.manual_resets:
+            operators.reset_by_hand()
+        elif is_recorded and generator.random() < 0.2:
+            operators.take_over()
+        commands = result.commands or [line for label, line in result.rows if label == "retry"][1:]
+        if commands or "do nothing until" in result.text:
+            operators.act(commands)
+        elif result.failures:
+            operators.decide(result)
+        else:
             break
-    ends = ("No action is left", "No restore is open", "stays guarded", "without an exit status")
-    assert any(end in result.text for end in ends), result.text
-    for line in generator.sample(operator.printed, len(operator.printed)):
+    assert result.headline.startswith(("No action is left", "No restore is open")), result.text
+    for line in generator.sample(operators.printed, len(operators.printed)):
         lab.try_command(line)
     lab.pass_time()
-    operator.require_safety()
+    operators.require_safety()
     if "No action is left" in result.text:
+        operators.take_over()
+        assert not lab.step("next").commands
         assert all(map(lab.world.is_api_ready, lab.world.control_planes))

@@ -28,11 +28,12 @@ REFUSED = 75
 PROGRAMS = {
     "systemctl": r"""
         case "$*" in
+        list-units*) cat "$ROOT/reset-units" 2>/dev/null || true ;;
         *ActiveState*) cat "$ROOT/unit-state" ;;
         *DropInPaths*) ls "$ROOT"/UNIT_DIR/*/* 2>/dev/null ;;
         *EnvironmentFiles*) echo "/etc/default/rke2-server (ignore_errors=yes)" ;;
         *Environment*) printf '%s\n' 'RKE2_TOKEN=in-the-unit "NO_PROXY=a \"b\" c"' ;;
-        "stop rke2-server"*) echo inactive >"$ROOT/unit-state" ;;
+        "stop rke2-server"* | "stop rke2-agent"*) echo inactive >"$ROOT/unit-state" ;;
         *" start "*) echo active >"$ROOT/unit-state" ;;
         esac""",
     "systemd-run": """
@@ -48,7 +49,10 @@ PROGRAMS = {
         echo "restart without --cluster-reset flag now" >&2
         exit "$RESET_STATUS"
         """,
-    **dict.fromkeys(("rke2-killall.sh", "ss", "curl", "sync"), ""),
+    "ss": 'cat "$ROOT/listeners" 2>/dev/null || true',
+    # The scripts use bash only to probe a port.
+    "bash": 'test -e "$ROOT/port-is-open"',
+    **dict.fromkeys(("rke2-killall.sh", "curl", "sync", "sleep"), ""),
 }
 
 
@@ -66,7 +70,6 @@ class Server:
         (root / "data/server/db/etcd/member/wal/0.wal").write_text("the last copy")
         path = f"{root}/bin:{os.defpath}"
         self.environment = {"PATH": path, "ROOT": str(root), "RESET_STATUS": "0"}
-        # With a single server, the reset has no peer to probe.
         self.cluster = load_example("single-server")
         self.node = self.cluster.first_control_plane
         self.paths = Rke2Paths(prefix=str(root), data_dir=f"{root}/data")

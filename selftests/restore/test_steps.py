@@ -9,9 +9,11 @@ import pytest
 
 from rke2_acceptance.health.examination.examine import examine_nodes
 from rke2_acceptance.lab.components.nodes import power
+from rke2_acceptance.lab.components.nodes.runc import BUNDLES_DIR
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome, RejoinOutcome
+from rke2_acceptance.lab.model.journal import write_etcd_log
 from rke2_acceptance.report.console import format_status_lines
 from rke2_acceptance.restore.attempt import Workspace
 from rke2_acceptance.restore.scripts import STATE_DIR
@@ -260,3 +262,55 @@ def test_a_frozen_drill_is_shown_and_needs_the_leads_decision(lab):
 def test_other_layouts_are_restored(lab):
     lab.begin()
     lab.finish()
+
+
+def test_an_unreachable_agent_blocks_only_the_completion(lab):
+    lab.disconnect(AGENT)
+    assert "nodes" in lab.before(is_rollback=True).failures
+    lab.begin()
+    assert lab.advance().headline == "No action is left."
+    assert list(lab.step("after").failures) == ["complete"]
+    lab.call(setattr, lab.world.hosts[AGENT], "link", LinkState.UP)
+    assert "has not been restarted" in lab.step("after").failures["complete"]
+    lab.finish()
+
+
+def test_a_command_that_keeps_failing_says_why_and_stops(lab):
+    lab.begin()
+    lab.on(THIRD, f"touch {STATE_DIR}")
+    assert lab.try_command(lab.step("next").commands[0])[0] != 0
+    repeated = lab.step("next")
+    assert f"{THIRD}: `guard` failed" in repeated.text
+    assert STATE_DIR in repeated.text
+    assert lab.try_command(repeated.commands[0])[0] != 0
+    assert f'--off="{THIRD}' in lab.step("next").failures["action"]
+    lab.on(THIRD, f"rm {STATE_DIR}")
+    retry = [line for label, line in lab.step("next").rows if label == "retry"][-1]
+    assert lab.try_command(retry)[0] == 0
+    assert lab.step("next").headline.startswith("Step 2 of")
+
+
+def test_a_reset_that_hangs_quotes_the_log_of_its_etcd(lab):
+    lab.world.faults.reset_outcome = ClusterResetOutcome.HANGS
+    lab.begin()
+    lab.advance()
+    line = '{"level":"fatal","msg":"listen tcp 10.72.0.21:2380: bind: address already in use"}'
+    write_etcd_log(lab.world, lab.world.hosts[FIRST], line)
+    assert "address already in use" in lab.step("next").text
+
+
+def test_sixty_agents_need_no_more_actions_than_three(tmp_path):
+    with closing(RestoreLab(tmp_path, nodes=63)) as lab:
+        lab.begin()
+        agents = [lab.world.hosts[node.name] for node in lab.cluster.workers]
+        for number in range(1, 15):
+            result = lab.step("next")
+            assert result.headline.startswith(f"Step {number} of about 14: ")
+            assert len(result.commands) == 1
+            lab.obey(result)
+            assert all("kubelet" in agent.processes for agent in agents)
+        assert lab.step("after").headline == "The cluster is restored."
+        assert len(agents) == 60
+        ended = lab.on(agents[-1].name, f"cat {BUNDLES_DIR}/*/exited")
+        assert "kube-proxy" in ended
+        assert "cilium" in ended

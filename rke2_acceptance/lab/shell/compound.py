@@ -32,6 +32,8 @@ async def run_with_redirects(
     redirects: list[Redirect], body: ShellCommand, shell: Shell, outer_streams: Streams
 ) -> int:
     """Apply the redirections from left to right and run `body`, unless one of them fails."""
+    if not redirects:
+        return await body(shell, outer_streams)
     io, files = replace(outer_streams), shell.host.files
     opened: list[tuple[str, bytearray]] = []
 

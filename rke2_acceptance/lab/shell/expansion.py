@@ -17,11 +17,14 @@ if TYPE_CHECKING:
 WordPart = str | Callable[["Shell", Streams], Awaitable[str]]
 Word = list[tuple[WordPart, bool]]
 """The literal and expandable parts of a word, each with whether it is quoted."""
+_SEPARATORS = re.compile(r"[ \t\n]+")
 _GLOB_CHARACTERS = re.compile(r"[*?\[]")
 
 
 async def expand_variable(name: str, fallback: str | None, shell: Shell, io: Streams) -> str:
     """Return the value of `${name:-fallback}`."""
+    if name.isidentifier() and (value := shell.variables.get(name)):
+        return value
     special_variables = {
         str(index): argument for index, argument in enumerate([shell.script_name, *shell.arguments])
     }
@@ -49,7 +52,7 @@ async def expand_to_arguments(unexpanded: list[Word], shell: Shell, io: Streams)
         pattern = False
         for piece, quoted in word:
             text = piece if isinstance(piece, str) else await piece(shell, io)
-            first, *others = [text] if quoted else re.split(r"[ \t\n]+", text)
+            first, *others = [text] if quoted else _SEPARATORS.split(text)
             fields[-1] += [first] if first or quoted else []
             fields += [[field] if field else [] for field in others]
             pattern |= isinstance(piece, str) and not quoted and bool(_GLOB_CHARACTERS.search(text))

@@ -124,7 +124,9 @@ class Shell:
         if "/" in name:
             return name if self.exists(name) else None
         for directory in self.variables.get("PATH", "").split(":"):
-            entry = self.find_entry(path := posixpath.join(directory, name))
+            entry = self.find_entry(
+                path := f"{directory.rstrip('/')}/{name}" if directory else name
+            )
             if entry and entry.kind is FileType.FILE and entry.allows(self.user, 1):
                 return path
         return None
@@ -138,7 +140,7 @@ class Shell:
 
     def make_absolute(self, path: str) -> str:
         """Return the path made absolute against the working directory."""
-        return posixpath.join(self.cwd, path)
+        return path if path.startswith("/") else posixpath.join(self.cwd, path)
 
     def exists(self, path: str) -> bool:
         """Return whether the path exists, or might exist behind an inaccessible directory."""

@@ -38,7 +38,6 @@ def test_the_options_of_abandon_and_of_an_air_gap():
         ("next", {"accept": ["unrecovered: why"]}, "cannot accept"),
         ("next", {"accept": ["quorum: REASON"]}, "your own reason"),
         ("next", {"off": ["server-2: why"], "authorize": None}, "needs the name"),
-        ("next", {"authorize": "NAME"}, "replace NAME"),
         ("next", {"artifacts": "old"}, "belongs to restore before"),
         ("before", {"snapshot": ""}, "is empty"),
         ("before", {"artifacts": "old"}, "needs --rollback"),

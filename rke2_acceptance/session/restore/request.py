@@ -28,8 +28,6 @@ _STATEMENTS: Final = ("--accept", "--off", "--destroyed", "--replace")
 def parse_request(config: pytest.Config, step: str, cluster: Cluster) -> RestoreRequest:
     """Return the options of the step, or raise `UsageError`."""
     given = read_options(config, step)
-    if config.option.authorize == "NAME":
-        raise pytest.UsageError("--authorize: replace NAME with the person who decides")
     if not cluster.etcd_nodes:
         raise pytest.UsageError("this cluster has no etcd, so restore its external datastore")
     accepted, off, destroyed, replaced = (

@@ -252,4 +252,6 @@ def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
             finding
             for finding in findings
             if finding.level is not Level.WARN and finding.where not in ctx.attempt.destroyed
+            # The restore itself restarts containers, and no wait would lower their counts.
+            if finding.code != "H17.restarts"
         )

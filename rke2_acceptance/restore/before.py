@@ -305,6 +305,11 @@ def check_quorum_and_api(ctx: RestoreContext) -> Iterator[str]:
     if ctx.observation.find_api_server(ctx.attempt.uid) and not ctx.run.settled:
         advice = "etcd has quorum. If a node is broken, repair or replace it: that loses no data."
         ctx.show("note", [advice])
+    has_api = any(state.is_api_ready for state in ctx.observation.servers)
+    if not (has_api or ctx.attempt.uid or ctx.run.settled or "loss" in ctx.attempt.accepted):
+        # The gate `loss` waits for the snapshot, and would otherwise cost one more call.
+        hint = conditions.format_acceptance_hint("loss")
+        ctx.show("note", [f"Without an API, the loss cannot be listed either: {hint}."])
     findings = list(conditions.check_quorum(ctx.cluster, ctx.observation))
     yield from findings or check_api_ready(ctx.query(Api).readyz_through_vip(), ctx.cluster)
 

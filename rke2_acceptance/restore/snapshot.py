@@ -197,10 +197,6 @@ def _list_known_identifiers(ctx: RestoreContext) -> set[str]:
 
 def check_losses_known(ctx: RestoreContext) -> Iterator[Finding]:
     """Show what the restore will lose, or yield an UNKNOWN finding if that cannot be listed."""
-    if ctx.run.verification.contents is None:
-        observed = "what the restore would lose cannot be listed without a readable snapshot"
-        yield Finding(observed, level=Level.UNKNOWN)
-        return
     ctx.show("pods", describe_lost_pods(ctx))
     if ctx.observation.find_api_server(ctx.attempt.uid):
         with suppress(InconclusiveError):

@@ -46,8 +46,9 @@ def test_everything_that_would_fail_a_step_is_reported_at_once(lab, monkeypatch)
 def test_one_call_names_every_missing_declaration(lab):
     lab.disconnect(SECOND)
     lab.disconnect(THIRD)
-    failures = lab.before(snapshot="misspelled").failures
-    assert failures.keys() == {"nodes", "off-majority", "snapshot", "quorum", "loss"}
+    result = lab.before(snapshot="misspelled")
+    assert result.failures.keys() == {"nodes", "off-majority", "snapshot", "quorum"}
+    assert '--accept="loss:' in result.text
 
 
 def test_an_old_killall_refuses_a_rollback_but_is_never_run_in_a_plain_restore(lab):

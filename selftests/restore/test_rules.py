@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.restore import after, baselines, failures, settings
 from rke2_acceptance.restore.actions import Action, Stop, Wait
 from rke2_acceptance.restore.commands import CommandFailure
@@ -386,3 +387,9 @@ def test_after_is_incomplete_while_anything_is_stale(at):
     assert "is unreachable" in at("done").observed(unreachable_agents={AGENT: "x"}).check(check)
     assert "its kubelet runs" in at("done").off(AGENT).check(check)
     assert "its old database" in at("done").off(THIRD).check(check)
+
+
+def test_after_waits_for_broken_workloads_but_not_for_counts_of_restarts(at, monkeypatch):
+    findings = [Finding("restarted", code="H17.restarts"), Finding("is down", code="H16.not-ready")]
+    monkeypatch.setattr(after.registry, "run_health_check", lambda _ctx: findings)
+    assert set(at("done").check(after.check_workloads).splitlines()) == {"is down"}

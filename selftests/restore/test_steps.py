@@ -250,6 +250,7 @@ def test_a_frozen_drill_is_shown_and_needs_the_leads_decision(lab):
     seal = "/var/lib/rancher/rke2-acceptance/seal"
     lab.on(SECOND, f"rke2-killall.sh && mv {SERVER_DIR}/db {SERVER_DIR}/db.sealed-run1")
     lab.on(SECOND, f"mkdir -p {seal} && touch {seal}/sealed-run1")
+    lab.pass_time()
     assert "db.sealed-run1/etcd" in lab.step("status").text
     assert '--replace="run1' in lab.before(accepted=WITHOUT_API).failures["attempt"]
     lab.begin(accepted=WITHOUT_API, replaced={"run1": "option 2"})
@@ -299,8 +300,9 @@ def test_a_reset_that_hangs_quotes_the_log_of_its_etcd(lab):
     assert "address already in use" in lab.step("next").text
 
 
-def test_sixty_agents_need_no_more_actions_than_three(tmp_path):
-    with closing(RestoreLab(tmp_path, nodes=63)) as lab:
+@pytest.mark.parametrize("count", [3, pytest.param(60, marks=pytest.mark.extended)])
+def test_the_number_of_actions_does_not_grow_with_the_agents(tmp_path, count):
+    with closing(RestoreLab(tmp_path, nodes=3 + count)) as lab:
         lab.begin()
         agents = [lab.world.hosts[node.name] for node in lab.cluster.workers]
         for number in range(1, 15):
@@ -310,7 +312,7 @@ def test_sixty_agents_need_no_more_actions_than_three(tmp_path):
             lab.obey(result)
             assert all("kubelet" in agent.processes for agent in agents)
         assert lab.step("after").headline == "The cluster is restored."
-        assert len(agents) == 60
+        assert len(agents) == count
         ended = lab.on(agents[-1].name, f"cat {BUNDLES_DIR}/*/exited")
         assert "kube-proxy" in ended
         assert "cilium" in ended

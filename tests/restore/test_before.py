@@ -131,6 +131,7 @@ def test_quorum(restore: RestoreContext) -> None:
 @gate(
     "loss",
     stop="Nobody can weigh a loss that is not known.",
+    depends_on=["restore.before.identity"],
     acceptable=True,
 )
 def test_loss(restore: RestoreContext) -> None:

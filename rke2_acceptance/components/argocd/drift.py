@@ -255,6 +255,7 @@ class DriftDrill:
         ):
             defer(reason)
         context.lock()
+        context.require_no_restore_guard(*context.cluster.control_planes)
         target, config_map = context.or_placeholder(
             lambda: self._choose_config_map(before), (_PLACEHOLDER_TARGET, ConfigMap.placeholder())
         )

@@ -58,12 +58,14 @@ list_data_mounts() (
     } | sed -e 's/^ //' -e 's|/$||' | sort -u
 )
 
+select_removable_mounts() {
+    [ -z "$1" ] || list_killall_prefixes | while read -r START; do
+        print_lines "$1" | grep "^$START"
+    done | sort -u
+}
 # Prints the mounts with RKE2's data that the script could remove. It fails if that is unknown.
 list_endangered_mounts() (
-    DATA_MOUNTS=$(list_data_mounts) || exit 1
-    list_killall_prefixes | while read -r START; do
-        print_lines "$DATA_MOUNTS" | grep "^$START"
-    done | sort -u
+    DATA_MOUNTS=$(list_data_mounts) && select_removable_mounts "$DATA_MOUNTS"
 )
 
 # The script traces its commands, and umount works through its arguments in order. A mount can hang
@@ -95,7 +97,7 @@ fail_killall() {
 run_killall() (
     LIMIT=${KILLALL_SECONDS:-120}
     [ -x "$PREFIX/bin/rke2-killall.sh" ] || fail_killall "is not an executable file in $PREFIX/bin"
-    MOUNTS_BEFORE=$(list_data_mounts) && ENDANGERED=$(list_endangered_mounts) ||
+    MOUNTS_BEFORE=$(list_data_mounts) && ENDANGERED=$(select_removable_mounts "$MOUNTS_BEFORE") ||
         fail_killall "may not be safe: the mounts of $DATA_DIR or of the snapshots cannot be read"
     [ -z "$ENDANGERED" ] ||
         fail_killall "could unmount and delete RKE2's data in $(join_lines "$ENDANGERED")"

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.control_plane.outage import (
     Mounts,
     NodeMounts,
+    build_server_stop_steps,
     check_killall_unmounts_no_volume,
 )
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_enough_space
@@ -256,11 +257,14 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
     """Raise unless the cluster meets every precondition of a restore. Nothing is changed.
 
     This checks the snapshot's path, the markers, configuration, token, encryption, disk space, VM
-    snapshots, the servers' roles, mounted volumes and leftovers of earlier drills.
+    snapshots, the servers' roles, killall scripts, mounted volumes and leftovers of earlier drills.
     """
     cluster, client = context.cluster, context.client
     first, nodes = cluster.first_control_plane, cluster.control_planes
     context.clear_cache()
+    for node in nodes:
+        for step in build_server_stop_steps(node, context):
+            context.require_safe_killall(node, step.argv)
     markers, encryption = Markers(cluster, client), Encryption(cluster, client)
     setup = ServerSetups(cluster, client)
 

@@ -51,7 +51,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.components.restore.snapshot import Snapshot
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.drills.step import Step
     from rke2_acceptance.drills.units import ServerServices
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.findings import Findings
@@ -200,13 +199,12 @@ class RestoreDrill:
         """
         self.context.lock()
         self._run_preflight()
-        stop_steps = self._prepare_stop_steps()
         self._record_initial_state()
         freeze = FreezeOnError(self.context, self.first_server)
         reset = ResetStep(self.context, self.first_server, self.snapshot.path)
         undo = partial(self._undo_before_reset, freeze)
         with self.context.undo_on_error(undo, "anything fails before the reset"):
-            self._stop_servers(stop_steps)
+            self._stop_servers()
             freeze.latch()
             reset.announce()
         with freeze:
@@ -238,14 +236,6 @@ class RestoreDrill:
         require_healthy(self.context, self._check_health, "before", "the restore")
         require_restore_preconditions(self.context, self.snapshot)
         verify_snapshot_copies(self.context, self.snapshot)
-
-    def _prepare_stop_steps(self) -> list[Step]:
-        """Return the steps that stop all servers, or refuse if one could delete RKE2's data."""
-        servers = self.cluster.control_planes
-        steps = [step for node in servers for step in build_server_stop_steps(node, self.context)]
-        for step in steps:
-            self.context.require_safe_killall(step.node, step.argv)
-        return steps
 
     def _check_health(self) -> Findings:
         """Return a finding for each health problem of the control plane."""
@@ -303,12 +293,14 @@ class RestoreDrill:
             EPOCH_PLACEHOLDER,
         )
 
-    def _stop_servers(self, steps: list[Step]) -> None:
+    def _stop_servers(self) -> None:
         """Stop all servers, wait for their ports to close, and move the peers' databases aside.
 
         Timers on the nodes undo this if the suite cannot.
         """
-        for node in self.cluster.control_planes:
+        servers = self.cluster.control_planes
+        steps = [step for node in servers for step in build_server_stop_steps(node, self.context)]
+        for node in servers:
             self.seal.install_script(node)
             self.guarded_nodes.append(node)
             self.seal.arm_restart_timer(node)

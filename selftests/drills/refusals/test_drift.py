@@ -1,7 +1,7 @@
 """A ConfigMap is edited only under the lock and a healthy Application, and is restored (G.9)."""
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from unittest.mock import Mock
 
 import pytest
@@ -16,7 +16,7 @@ from selftests.components.argocd.test_application import CLOCK, application
 from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, ROW, UNCHANGED, healed
 from selftests.components.joined import not_found_response
 from selftests.components.world import AT
-from selftests.drills.refusals.harness import Hosts, raising
+from selftests.drills.refusals.harness import PASSING_CHECKS, Hosts, raising
 
 EDIT = "set it to 'gra\\n'"
 REVERT = "set it to 'gra'"
@@ -126,4 +126,11 @@ def test_a_config_map_whose_changes_argo_cd_would_ignore_is_not_edited(hosts, sc
     ]
     with pytest.raises(InconclusiveError, match="manages no ConfigMap"):
         run_drift_drill(hosts)
+    assert hosts.changes == []
+
+
+def test_nothing_is_edited_while_a_restore_is_open(hosts):
+    checks = replace(PASSING_CHECKS, check_no_restore_guard=lambda *_: ("it has a guard",))
+    with pytest.raises(DrillRefusedError, match="it has a guard"):
+        DriftDrill(hosts.build_context(checks=checks), Mock()).run(raising(DeferredError))
     assert hosts.changes == []

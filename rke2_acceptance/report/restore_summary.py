@@ -63,7 +63,7 @@ def describe_downtime(restore: LoggedRestore) -> str:
     if not outage.noticed_at:
         if seconds is None:
             return "Unknown, because this log has too few observations of the API."
-        return "None was observed, and no server was stopped."
+        return "None was observed, and no step has found a server stopped."
     if outage.ready_again:
         end = f"It was seen ready again at {format_utc(outage.ready_again)}"
     else:
@@ -116,6 +116,8 @@ class RestoreTimeline:
         if outage.ready_again:
             bars.append(("up", axis.place(outage.ready_again, axis.end)))
         summary = f"down for at most {_format_bound(seconds)}" if seconds else "downtime unknown"
+        if outage.noticed_at and not outage.ready_again:
+            summary = "not seen ready again"
         return Lane("API", bars, summary)
 
     def list_node_lanes(self) -> list[Lane]:
@@ -136,4 +138,4 @@ class RestoreTimeline:
         parts = [f"{name} {times[name]:%H:%M:%S}" for name in names if name in times]
         if node.state != "observed":
             parts.append("declared off" if node.state == "off" else "its state is not known")
-        return Lane(node.name, bars, ", ".join(parts) or "not stopped")
+        return Lane(node.name, bars, ", ".join(parts) or "no stop was observed")

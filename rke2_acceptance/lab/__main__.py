@@ -138,8 +138,9 @@ async def _apply_control_message(lab: Lab, message: dict[str, Any]) -> None:
         await lab.start_roll_step(step, roll, message["node"], authorized=message["authorized"])
     elif key := next((key for key in message if key in CONTROL_LINES), None):
         task = lab.world.timeline.start_task(_run_control_line(lab, key, message))
-        if not (await asyncio.wait({task}, timeout=_CONTROL_TIMEOUT_SECONDS))[0]:
-            raise TimeoutError(f"`{key}` is still running after {_CONTROL_TIMEOUT_SECONDS:.0f} s")
+        timeout = _CONTROL_TIMEOUT_SECONDS + message.get("extra-seconds", 0)
+        if not (await asyncio.wait({task}, timeout=timeout))[0]:
+            raise TimeoutError(f"`{key}` is still running after {timeout:.0f} s")
         task.result()
     else:
         raise ValueError(f"expected one of the keys scenario, apply, {', '.join(CONTROL_LINES)}")

@@ -97,7 +97,8 @@ class LabProcess:
             self.process.stdin.flush()
         except (OSError, ValueError):
             raise LabProcessError("the lab has exited; start the run again") from None
-        reply = _read_message(self.process, _CONTROL_TIMEOUT_SECONDS)
+        timeout = _CONTROL_TIMEOUT_SECONDS + message.get("extra-seconds", 0)
+        reply = _read_message(self.process, timeout)
         if not reply.get("ok"):
             raise LabProcessError(f"the lab could not apply {description}: {reply.get('error')}")
 

@@ -14,6 +14,9 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from rke2_acceptance.lab.child_process import LabProcess
 
+# One action may run on hundreds of nodes, which takes longer than other control messages.
+_ACTION_SECONDS = 300
+
 
 class RestoreRehearsal:
     """The printed lines and the saved state of the restore in one lab's state directory.
@@ -69,7 +72,7 @@ class RestoreRehearsal:
         _remove_failure_records(actions)
         self._lab.apply_phase("checks")
         for action in actions:
-            self._lab.send(action, "the printed commands")
+            self._lab.send(action | {"extra-seconds": _ACTION_SECONDS}, "the printed commands")
         files = _read_json(self._state_path).get("files", {})
         self._lab.send({"restore-load": files}, "the state of the restore")
         self._replayed_count = len(actions)

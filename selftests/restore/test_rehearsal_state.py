@@ -37,7 +37,7 @@ def test_an_open_rehearsal_fails_health_and_can_be_taken_over_and_abandoned(run,
     assert workspace.load().id == attempt_id
     assert "shared.json" in (tmp_path / ".lab/restore-state.json").read_text()
     assert any("bash " not in run("restore abandon") for _ in range(5))
-    run("health")
+    run("health H13")
 
 
 @pytest.mark.thorough

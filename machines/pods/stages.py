@@ -48,10 +48,9 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     # These stages come last, because health remembers the restarts that they cause.
     Stage.POD_CAUSES: causes.verify_causes,
     Stage.RESTORE: lost_quorum.verify_restore,
-    Stage.RESTORE_REPLACE: replace.verify_replace,
-    Stage.ROLLBACK: rollback.verify_rollback,
-    # This stage leaves a dangerous killall behind.
     Stage.RESTORE_TAKEOVER: takeover.verify_takeover,
+    Stage.ROLLBACK: rollback.verify_rollback,
+    Stage.RESTORE_REPLACE: replace.verify_replace,
 }
 POD_SELECTIONS: Final = frozenset({*POD_STAGES, *causes.EXPECTED_CARDS})
 """The values of `--fault` that need real pods."""

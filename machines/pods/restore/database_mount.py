@@ -9,7 +9,8 @@ from machines.pods.restore.workload import DATABASE_DIR
 if TYPE_CHECKING:
     from machines.container import Container
 
-KILLALL_PATH: Final = "/usr/local/bin/rke2-killall.sh"
+_NEW_KILLALL_PATH: Final = "/usr/local/lib/machines-lab/rke2-killall.sh"
+_KILLALL_PATH: Final = "/usr/local/bin/rke2-killall.sh"
 _MARKER_FILE: Final = f"{DATABASE_DIR}/must-survive"
 _FIRST_UNMOUNT: Final = "do_unmount_and_remove /run/k3s\n"
 
@@ -31,7 +32,13 @@ def endanger_database(server: Container) -> None:
     server.check_output("mount", "--bind", DATABASE_DIR, DATABASE_DIR)
     server.write_file(_MARKER_FILE, "")
     server.check_output("systemd-run", f"--working-directory={DATABASE_DIR}", "sleep", "infinity")
-    server.write_file(KILLALL_PATH, convert_to_old_killall(server.read_file(KILLALL_PATH)), 0o755)
+    script = convert_to_old_killall(server.read_file(_NEW_KILLALL_PATH))
+    server.write_file(_KILLALL_PATH, script, 0o755)
+
+
+def install_new_killall(server: Container) -> None:
+    """Replace the old killall with the one that spares RKE2's data."""
+    server.write_file(_KILLALL_PATH, server.read_file(_NEW_KILLALL_PATH), 0o755)
 
 
 def require_mount_intact(server: Container) -> None:

@@ -62,11 +62,10 @@ def _write_artifacts(operator: Operator) -> None:
 def _begin(operator: Operator) -> None:
     """Require that `before` passes only once the dangerous killall has been replaced."""
     _write_artifacts(operator)
-    safe_killall = _SERVER.read_file(database_mount.KILLALL_PATH)
     database_mount.endanger_database(_SERVER)
     refusal = operator.run_restore(*_BEFORE, status=1)
     require_texts(refusal, ["rke2-killall.sh", workload.DATABASE_DIR])
-    _SERVER.write_file(database_mount.KILLALL_PATH, safe_killall, 0o755)
+    database_mount.install_new_killall(_SERVER)
     operator.run_restore(*_BEFORE)
 
 

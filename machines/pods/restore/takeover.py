@@ -51,6 +51,7 @@ def verify_takeover(directory: Path, step: Step) -> None:
     password = secrets.token_hex(8)
     with step("takeover: a tenant's etcd and the web pods keep running"), ExitStack() as stack:
         snapshot = _prepare_cluster()
+        stack.callback(database_mount.install_new_killall, _SERVER)
         tenant = _list_tenant_containers()
         operators = [
             stack.enter_context(create_operator(directory / name, _SERVER.machine))
@@ -62,6 +63,8 @@ def verify_takeover(directory: Path, step: Step) -> None:
             run_until_failure(step, _STEPS, _Team(*operators), "takeover: ")
         if not tenant or _list_tenant_containers() != tenant:
             raise UnexpectedResultError("the tenant's etcd was stopped or restarted")
+        cluster.kubectl("delete", "validatingwebhookconfiguration", _WEBHOOK)
+        cluster.kubectl(workload.NAMESPACE_OPTION, "delete", "pods", "--selector=component=etcd")
     with step("takeover: the sudo password is in no report or output"):
         if leaks := planted_secrets.check_no_secrets_leaked(directory, {"the password": password}):
             raise UnexpectedResultError("\n".join(leaks))
@@ -84,7 +87,7 @@ def _equip(operator: Operator, snapshot: str, password: str) -> None:
     operator.snapshot = snapshot
     workload.copy_backup(operator, _SERVER.machine)
     operator.write_file("password", f"{password}\n".encode())
-    hosts = ",".join(str(node.address) for node in topology.NODES)
+    hosts = ",".join(node.name for node in topology.NODES)
     operator.options += f" --sudo-password-file=password --sudo-password-hosts={hosts}"
 
 
@@ -112,7 +115,18 @@ def _take_over(team: _Team) -> None:
 
 def _pass_webhook(team: _Team) -> None:
     """Require that the webhook holds back only the rebuilt agent, and that the suite names it."""
-    team.second.follow()
+    operator = team.second
+    operator.follow(until="Delete the old passwords")
+    require_texts(" ".join(operator.actions), [_TENANT_SERVER.machine.name, "the other agents"])
+    require_texts(operator.run_action(status=1), [_WEBHOOK])
+    # The restart of the servers' platform containers does not need the refused write.
+    operator.run_restore("next")
+    operator.run_action()
+    require_texts(operator.run_restore("next"), [_WEBHOOK, "`failurePolicy` to Ignore"])
+    patch = '[{"op": "replace", "path": "/webhooks/0/failurePolicy", "value": "Ignore"}]'
+    cluster.kubectl("patch", "validatingwebhookconfiguration", _WEBHOOK, "--type=json", "-p", patch)
+    operator.run_action()
+    operator.follow()
 
 
 def _take_over_late(team: _Team) -> None:

@@ -21,16 +21,15 @@ list_containers() {
         echo "$CONTAINER $1 $3/$2 $#"
     done | sed -n -E "s,^([^ ]+ [^ ]+ ($PLATFORM_NAMESPACES)/[^ ]+) 3\$,\\1,p"
 }
-# The first argument is a number of attempts, which are a second apart. The others are the command.
+# The first argument is the time limit in seconds. The others are the command.
 retry() {
-    ATTEMPTS=$1
+    DEADLINE=$(date -d "+$1 seconds" +%s) || exit
     shift
-    FAILURES=
-    until "$@" || [ "$(printf %s "$FAILURES" | wc -c)" -ge "$ATTEMPTS" ]; do
-        FAILURES=x$FAILURES
-        sleep 1
+    IS_LATE=
+    until [ "$IS_LATE" ] || "$@"; do
+        if [ "$(date +%s)" -lt "$DEADLINE" ]; then sleep 1; else IS_LATE=yes; fi
     done
-    [ "$(printf %s "$FAILURES" | wc -c)" -lt "$ATTEMPTS" ] || "$@"
+    [ -z "$IS_LATE" ]
 }
 have_ended() {
     LIVE=$(list_bundles) && ! echo "$LIVE" | grep -qE "^($(echo "$@" | tr " " "|")) "

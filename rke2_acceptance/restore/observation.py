@@ -141,16 +141,17 @@ class RestoreObserver(Observer):
         state = replace(state, bootstrap_digests=(yield from self._read_digests(state, files)))
         if not (node.runs_api_server and state.has_listeners):
             return state
+        readyz = yield from or_unknown(
+            self.observer_for(Api).local_response.subquery(node, "/readyz")
+        )
+        if isinstance(readyz, Unknown):
+            return state
+        if "etcd" in readyz.failing_checks:
+            # Without etcd, a request for an object would only run into its timeout.
+            return replace(state, readyz=readyz)
         namespace = "/api/v1/namespaces/kube-system"
-        readyz, uid = yield (
-            or_unknown(self.observer_for(Api).local_response.subquery(node, "/readyz")),
-            or_unknown(self.read_api.subquery(node, namespace, parse_kube_system_uid)),
-        )
-        return replace(
-            state,
-            readyz=None if isinstance(readyz, Unknown) else readyz,
-            uid=uid if isinstance(uid, str) else "",
-        )
+        uid = yield from or_unknown(self.read_api.subquery(node, namespace, parse_kube_system_uid))
+        return replace(state, readyz=readyz, uid=uid if isinstance(uid, str) else "")
 
     def _read_settings(self, node: Node) -> Query[NodeSettings]:
         """Return the settings that decide which cluster the node would join, and how."""

@@ -238,8 +238,8 @@ class GuardedServer(Server):
         state = replace(NodeState(self.node), paths=self.paths, settings=settings)
         text = scripts.build_node_script(self.cluster, self.attempt, state)
         (root / "STATE_DIR/one").mkdir(parents=True)
-        # Only the number of attempts is shortened, since each of them starts many processes.
-        shortened = text.replace("    ATTEMPTS=$1\n", "    ATTEMPTS=1\n")
+        # The stand-ins never change their answers, so there is nothing to wait for.
+        shortened = text.replace("+$1 seconds", "+0 seconds")
         (root / f"STATE_DIR/one/{self.node.name}.sh").write_text(shortened)
         (root / "snapshot").write_bytes(SNAPSHOT)
         (root / "token").write_text(PASSWORD)

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from datetime import UTC
+from datetime import UTC, timedelta
 
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, gnu_quote
@@ -35,9 +35,12 @@ def format_go_duration(seconds: float) -> str:
 
 
 async def date(call: Invocation) -> None:
-    """Emulate `date [-u] [-Is] [+FORMAT]`."""
-    options = call.parse_options("-u|--utc -Is|--iso-8601=seconds")
-    now = call.world.now(call.host).astimezone(UTC)
+    """Emulate `date [-u] [-Is] [-d "+N seconds"] [+FORMAT]`."""
+    options = call.parse_options("-u|--utc -Is|--iso-8601=seconds", "-d")
+    offset = re.fullmatch(r"\+(\d{1,9}) seconds", options.get("-d") or "+0 seconds")
+    if offset is None:
+        raise UsageError("date: the lab supports only `-d '+N seconds'`")
+    now = call.world.now(call.host).astimezone(UTC) + timedelta(seconds=int(offset[1]))
     form = "%Y-%m-%dT%H:%M:%S+00:00" if "-Is" in options else "%a %b %e %H:%M:%S UTC %Y"
     form = next((word[1:] for word in options.positional if word.startswith("+")), form)
     call.print_lines(

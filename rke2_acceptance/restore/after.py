@@ -221,7 +221,7 @@ def complete_attempt(ctx: RestoreContext) -> None:
         notes.append("Restart operators, CSI controllers and GitOps, whose caches may be stale.")
         stale = [
             state.name
-            for state in ctx.observation.list_unmarked(attempt.id, "refreshed", "killed")
+            for state in ctx.observation.list_unmarked(attempt.id, "refreshed", "no-containers")
             if not (state.is_server and state.has_old_script)
         ]
         if stale:

@@ -21,6 +21,11 @@ list_containers() {
         echo "$CONTAINER $1 $3/$2 $#"
     done | sed -n -E "s,^([^ ]+ [^ ]+ ($PLATFORM_NAMESPACES)/[^ ]+) 3\$,\\1,p"
 }
+# A shim also shows a container that this runc does not know. Status 1 means that there is none.
+has_no_containers() {
+    pgrep containerd-shim >/dev/null 2>&1
+    [ $? = 1 ] && [ -z "$(list_bundles 2>/dev/null)" ]
+}
 # The first argument is the time limit in seconds. The others are the command.
 retry() {
     DEADLINE=$(date -d "+$1 seconds" +%s) || exit

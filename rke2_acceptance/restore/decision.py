@@ -105,6 +105,7 @@ class _Restore:
         yield from self._wait_for_running_commands()
         yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
         if self.list_marked("reset"):
+            yield self._prepare_returned_servers()
             yield self._guard_nodes()
             yield self._stop_after_failed_reset()
             # These steps are for a node that was declared off and is back, or was started by hand.
@@ -198,6 +199,19 @@ class _Restore:
             "guard",
             note="RKE2 keeps running, but cannot start again until its turn, even after a reboot.",
         )
+
+    def _prepare_returned_servers(self) -> Action | None:
+        """Return one action for the servers that were off, since their old etcd must not linger.
+
+        If a part of it fails, the ordinary steps take over.
+        """
+        commands: list[NodeCommand] = []
+        for state in () if self.attempt.version else self.list_unmarked("record"):
+            commands += [NodeCommand(state.name, step) for step in ("guard", "stop", "set-aside")]
+            if not any(settings.check_correctable(self.cluster, self.attempt, state)):
+                commands += settings.list_corrections(self.cluster, self.attempt, state)
+        title = "Guard and stop the servers that are back, and set their databases aside"
+        return Action(title, tuple(commands)) if commands else None
 
     def _stage_version(self) -> Iterator[Decision | None]:
         """Yield the actions that put a rollback's version on the nodes while they still run."""

@@ -261,6 +261,7 @@ step_stop() {
         mark needs-killall
         refuse "the control plane's containers could not be identified and ended"
     fi
+    if has_no_containers; then mark no-containers; fi
     mark stopped
 }
 # The argument `with-volumes` says that an operator has accepted the unmounting of volumes.
@@ -273,7 +274,7 @@ step_stop_all() {
     stop_unit
     REASON=$(run_killall "$HERE/killall.log") || refuse "$REASON"
     retry 5 is_down || refuse "something still listens on a port of the control plane"
-    mark killed
+    mark no-containers
     mark stopped
 }
 

@@ -47,7 +47,7 @@ def list_stale_nodes(attempt: Attempt, observation: Observation) -> list[NodeSta
     return [
         state
         for state in observation.list_marked(attempt.id, "started")
-        if state.markers.isdisjoint({"killed", "refreshed"})
+        if state.markers.isdisjoint({"no-containers", "refreshed"})
         and not state.has_old_script
         and not attempt.accepts("stale-caches", state.name)
     ]

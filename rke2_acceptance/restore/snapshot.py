@@ -207,7 +207,9 @@ def check_losses_known(ctx: RestoreContext) -> Iterator[Finding]:
             return
     volumes = "A restore does not roll back the contents of volumes."
     ctx.show("loss", ["Everything that was written to the API since the snapshot.", volumes])
-    if survivors := [state.name for state in ctx.observation.servers if state.has_database]:
+    survivors = [state.name for state in ctx.observation.servers if state.has_database]
+    # In a late takeover, that database may be the restored one.
+    if survivors and not ctx.run.settled:
         alternative = (
             f"The database on {', '.join(survivors)} may be newer than the snapshot. A reset "
             "without a snapshot would keep it; see RKE2's manual. This command does not gate that."

@@ -344,3 +344,12 @@ def test_refresh_does_not_wait_for_a_pod_that_the_restore_has_removed(server):
 
 def test_the_reset_says_that_it_has_only_begun(server):
     assert b"reset has begun" in server.run("reset", STOPPED).stderr
+
+
+@pytest.mark.parametrize(
+    ("change", "is_empty"),
+    [("true", False), ("rm data/bin/runc; touch shim-runs", False), ("rm -r bundles/*", True)],
+)
+def test_only_a_server_without_any_container_needs_no_refresh(server, change, is_empty):
+    assert server.run("stop", change).returncode == 0
+    assert (server.root / "STATE_DIR/one/no-containers").exists() is is_empty

@@ -50,6 +50,7 @@ PROGRAMS = {
         exit "$RESET_STATUS"
         """,
     "ss": 'cat "$ROOT/listeners" 2>/dev/null || true',
+    "pgrep": 'test -e "$ROOT/shim-runs"',
     # The scripts use bash only to probe a port.
     "bash": 'test -e "$ROOT/port-is-open"',
     **dict.fromkeys(("rke2-killall.sh", "curl", "sync", "sleep"), ""),

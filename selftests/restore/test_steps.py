@@ -97,6 +97,7 @@ def test_a_server_that_is_off_must_be_silent_and_must_rejoin(lab):
     lab.obey(lab.step("next", back=(THIRD,)))
     lab.finish()
     assert len(lab.world.etcd[0].members) == 3
+    assert lab.workspace.load().step_number == 16
 
 
 def test_the_node_of_a_destroyed_server_is_deleted(lab):

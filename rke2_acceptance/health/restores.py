@@ -12,7 +12,7 @@ from rke2_acceptance.components.nodes.restore_guard import (
     interferes_with_restore,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Level
+from rke2_acceptance.queries.findings import Level, Urgency
 
 if TYPE_CHECKING:
     from rke2_acceptance.queries.context import Context
@@ -25,8 +25,9 @@ def defer_to_restore(finding: Finding, ctx: Context) -> Finding:
     if finding.namespace or not interferes_with_restore(finding.fix):
         return finding
     nodes = [node for node in ctx.cluster.nodes if node.name == finding.where]
-    # A warning is not worth a round trip. A whole run has already read every node's unit.
-    client = LookupClient(cast("BatchClient", ctx.client), may_send=finding.level is Level.FAIL)
+    # Only an outage is worth a round trip. A whole run has already read every node's unit.
+    is_outage = finding.level is Level.FAIL and finding.urgency <= Urgency.NODE_DOWN
+    client = LookupClient(cast("BatchClient", ctx.client), may_send=is_outage)
     with suppress(InconclusiveError):
         if RestoreGuards(ctx.cluster, client).is_any_guarded([*ctx.cluster.control_planes, *nodes]):
             return finding.copy_with(fix=(FOLLOW_THE_RESTORE,))

@@ -18,6 +18,9 @@ class OfflineClient:
     def send(self, requests):
         return {request: NoResponse(request, "offline", AT, 0.0) for request in requests}
 
+    def get_cached(self, _request):
+        return None
+
 
 class Runs:
     """A log to which checks append their rows."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import multiprocessing
 import os
 import subprocess
@@ -104,10 +105,13 @@ def _measure(source: Path, inventory: Path, reports: str) -> Usage:
     """Run all health checks of a checkout and return what they used, or exit if they fail."""
     target = [f"--inventory={inventory}", f"--reports={reports}"]
     command = [sys.executable, "-m", "pytest", "-m", "health", *target]
-    runner = subprocess.Popen(command, cwd=source, stdout=sys.stderr)
+    console = Path(reports, "console.txt")
+    with console.open("wb") as output:
+        runner = subprocess.Popen(command, cwd=source, stdout=output, stderr=subprocess.STDOUT)
     _, status, usage = os.wait4(runner.pid, 0)
     runner.returncode = os.waitstatus_to_exitcode(status)
     if runner.returncode:
+        sys.stderr.write(console.read_text("utf-8", "replace"))
         sys.exit(f"the health run of {source} exited {runner.returncode}, so no figure counts")
     megabytes = usage.ru_maxrss / (1024**2 if sys.platform == "darwin" else 1024)
     return Usage(megabytes, usage.ru_utime + usage.ru_stime)
@@ -134,6 +138,8 @@ def _serve(reports: Path, pods: int, sender: Connection) -> None:
         sender.send(inventory)
         await asyncio.Event().wait()
 
+    # Otherwise the lab would spend much of its time searching the pods for reference cycles.
+    gc.disable()
     asyncio.run(serve())
 
 

@@ -24,7 +24,7 @@ def group_evicted_pods(ctx: HealthContext) -> dict[str, list[PodSummary]]:
     """Return the pods that were evicted in the last day and still exist, by node."""
     by_node: dict[str, list[PodSummary]] = {}
     for pod in get_pods(ctx):
-        if pod.is_evicted and ctx.now - pod.since < _WINDOW:
+        if pod.reason and pod.is_evicted and ctx.now - pod.since < _WINDOW:
             by_node.setdefault(pod.node, []).append(pod)
     return by_node
 

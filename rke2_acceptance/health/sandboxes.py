@@ -69,7 +69,8 @@ def find_blocking_events(ctx: Context) -> dict[str, Event]:
     Events only explain pods that are reported anyway, so it is no error if they cannot be read.
     """
     try:
-        stuck = [pod for pod in get_pods(ctx) if _is_stuck(ctx, pod)]
+        candidates = (pod for pod in get_pods(ctx) if pod.containers or pod.deletion_due)
+        stuck = [pod for pod in candidates if _is_stuck(ctx, pod)]
         if not stuck:
             return {}
         down = {name for name, node in get_nodes(ctx).items() if not node.is_ready}
@@ -107,6 +108,8 @@ def _find_error(event: Event | None) -> _CniError | None:
 def check_sandboxes(ctx: Context) -> Iterator[Finding]:
     """Yield a finding about the node for each pod whose network the CNI cannot set up or remove."""
     events = find_blocking_events(ctx)
+    if not events:
+        return
     daemons: dict[str, list[PodSummary]] = {}
     for pod in get_pods(ctx):
         if pod.owner == "DaemonSet":

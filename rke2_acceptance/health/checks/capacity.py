@@ -35,7 +35,10 @@ _MAX_LISTED: Final = 5
 @needs_api
 def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
     """Warn if a node is full of pods, or if the requests would not fit after losing a node."""
-    nodes, pods = get_nodes(ctx), [pod for pod in get_pods(ctx) if not pod.finished]
+    nodes = get_nodes(ctx)
+    all_pods = get_pods(ctx)
+    # A speculative run only has to send the queries, and none of them depends on the pods.
+    pods = [] if ctx.is_speculative else [pod for pod in all_pods if not pod.finished]
     counts = Counter(pod.node for pod in pods)
     for name, node in nodes.items():
         capacity = parse_quantity(node.status.allocatable.get("pods", 0))
@@ -50,7 +53,7 @@ def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
         ]
         if not (total := sum(sizes)):
             continue
-        requested = 100 * sum(getattr(pod, resource) for pod in pods) / total
+        requested = 100 * sum(pod.requests.get(resource, 0) for pod in pods) / total
         ctx.record(Measurement(f"{resource}_requested", requested, "percent", maximum=100))
         if requested > 100:
             message = f"pods request {requested:.0f} % of the cluster's {resource}"
@@ -80,8 +83,9 @@ def _check_room_for_losing_a_node(ctx: HealthContext) -> Iterator[Finding]:
     # The empty name stands for the pods that are already waiting for a node.
     for name in ("", *nodes):
         for unplaced in scheduler.place(scheduler.list_movable_pods(name), without={name}):
-            for resource in shortages.keys() & unplaced.resources:
-                shortages[resource].setdefault(name, []).append(unplaced)
+            for resource in unplaced.resources:
+                if resource in shortages:
+                    shortages[resource].setdefault(name, []).append(unplaced)
     unavailable = [name for name, node in nodes.items() if not node.is_ready or node.unschedulable]
     for resource, by_node in shortages.items():
         if not by_node:

@@ -126,7 +126,7 @@ def _find_problem(ctx: HealthContext, pod: PodSummary) -> tuple[str, str] | None
     if pod.deletion_due:
         stuck = not is_recent(ctx, pod.deletion_due)
         return ("H17.terminating", "is still Terminating after its grace period") if stuck else None
-    if pod.finished or waits_by_design(ctx, pod):
+    if (pod.ready and not pod.containers) or pod.finished or waits_by_design(ctx, pod):
         return None
     for container in pod.containers:
         if _is_crash_looping(ctx, container):

@@ -347,10 +347,14 @@ def check_dns(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless the Service at the pods' DNS address has a Ready pod."""
     all_services = get_objects(ctx, Service)
     endpoints = get_endpoints(ctx)
-    running = {(pod.namespace, pod.name) for pod in get_pods(ctx) if pod.ready}
+    pods = get_pods(ctx)
     counts = []
     for addresses in list_name_servers(ctx.cluster, get_nodes(ctx).values()):
         services = find_dns_services(ctx.cluster, all_services, addresses)
+        namespaces = {service.namespace for service in services}
+        running = {
+            (pod.namespace, pod.name) for pod in pods if pod.namespace in namespaces and pod.ready
+        }
         ready = sum(
             not endpoint.target_ref or (service.namespace, endpoint.target_ref.name) in running
             for service in services

@@ -156,8 +156,10 @@ class Status(Struct, frozen=True):
 
     def find(self, kind: str, *statuses: str) -> Condition | None:
         """Return the condition of that type, if it has one of the statuses or none is given."""
-        condition = next((item for item in self.conditions if item.type == kind), None)
-        return condition if condition and (not statuses or condition.status in statuses) else None
+        for condition in self.conditions:
+            if condition.type == kind:
+                return condition if not statuses or condition.status in statuses else None
+        return None
 
     def validate(self) -> None:
         """Raise `ParseError` if a condition is repeated or has an invalid status."""
@@ -187,8 +189,9 @@ class Selector(Struct, frozen=True):
     match_expressions: tuple[Expression, ...] | None = ()
 
     def __post_init__(self) -> None:
-        if any(item.operator in {"Gt", "Lt"} for item in self.match_expressions or ()):
-            raise ParseError("only a node affinity can compare labels with Gt or Lt")
+        for expression in self.match_expressions or ():
+            if expression.operator in {"Gt", "Lt"}:
+                raise ParseError("only a node affinity can compare labels with Gt or Lt")
 
     @property
     def expressions(self) -> tuple[Expression, ...]:
@@ -366,7 +369,11 @@ def parse_quantity(quantity: str | float) -> float:
 
 def _parse_time(text: str | None) -> datetime | None:
     """Parse a timestamp that has a time zone, or raise `msgspec.ValidationError`."""
-    return None if text is None else msgspec.convert(text, Time)
+    if text is None:
+        return None
+    # Converting to an annotated type is several times slower, so only the error comes from it.
+    time = msgspec.convert(text, datetime)
+    return time if time.tzinfo else msgspec.convert(text, Time)
 
 
 def _drop_zero_time(time: datetime | None) -> datetime | None:

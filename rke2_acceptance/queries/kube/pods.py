@@ -332,6 +332,7 @@ class _Template(NamedTuple):
     host_ports: frozenset[str]
 
 
+_is_container_ready = attrgetter("ready")
 # This must name everything that `_summarize_template` reads.
 _get_template_sources = attrgetter(
     "metadata.namespace",
@@ -382,7 +383,7 @@ def _summarize_pod(pod: PodObject, template: _Template) -> PodSummary:
     status = pod.status
     owner = metadata.owner_references[0] if metadata.owner_references else OwnerReference()
     condition = status.find("Ready") or status.find("PodScheduled")
-    created = metadata.created or status.start_time or LONG_AGO
+    changed_at = condition.last_transition_time if condition else None
     is_ready = condition is not None and (condition.type, condition.status) == ("Ready", "True")
     reason = "SchedulingGated" if spec.scheduling_gates else status.reason
     if reason == _EVICTED:
@@ -391,10 +392,7 @@ def _summarize_pod(pod: PodObject, template: _Template) -> PodSummary:
         reason = ": ".join(filter(None, (condition.reason, condition.message)))
     containers = status.init_container_statuses + status.container_statuses
     runs_to_completion = owner.kind == "Job" or spec.restart_policy != "Always"
-    claims = tuple(volume.claim.claim_name for volume in spec.volumes if volume.claim)
-    ephemeral_claims = tuple(
-        f"{metadata.name}-{volume.name}" for volume in spec.volumes if volume.ephemeral is not None
-    )
+    claims, ephemeral_claims = _list_claims(pod)
     return PodSummary(
         name=metadata.name,
         namespace=intern(metadata.namespace),
@@ -405,21 +403,14 @@ def _summarize_pod(pod: PodObject, template: _Template) -> PodSummary:
         phase=intern(status.phase),
         ready=is_ready
         and status.phase == "Running"
-        and all(container.ready for container in status.container_statuses),
+        and all(map(_is_container_ready, status.container_statuses)),
         runs_to_completion=runs_to_completion,
         working=runs_to_completion and any(container.state.running for container in containers),
         started=status.start_time,
-        since=(condition and condition.last_transition_time) or created,
+        since=changed_at or metadata.created or status.start_time or LONG_AGO,
         deletion_due=metadata.deletion_due,
         reason=reason,
-        containers=tuple(
-            container
-            for container in containers
-            if container.restart_count
-            or not container.ready
-            or container.last_state.terminated
-            or (container.state.terminated and container.state.terminated.reason != "Completed")
-        ),
+        containers=tuple(filter(_is_noteworthy, containers)),
         claims=claims + ephemeral_claims,
         programs=template.programs,
         ephemeral_claims=ephemeral_claims,
@@ -429,6 +420,26 @@ def _summarize_pod(pod: PodObject, template: _Template) -> PodSummary:
         anti_affinity=template.anti_affinity,
         host_ports=template.host_ports,
     )
+
+
+def _list_claims(pod: PodObject) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the claims that the pod names, and those that are created and deleted with it."""
+    claims = []
+    ephemeral_claims = []
+    for volume in pod.spec.volumes:
+        if volume.claim:
+            claims.append(volume.claim.claim_name)
+        if volume.ephemeral is not None:
+            ephemeral_claims.append(f"{pod.name}-{volume.name}")
+    return tuple(claims), tuple(ephemeral_claims)
+
+
+def _is_noteworthy(container: ContainerStatus) -> bool:
+    """Return whether a container is not ready, has restarted or has failed."""
+    if container.restart_count or not container.ready or container.last_state.terminated:
+        return True
+    end = container.state.terminated
+    return end is not None and end.reason != "Completed"
 
 
 def _name_workload(pod: str, owner: OwnerReference) -> str:

@@ -12,7 +12,9 @@ from dataclasses import dataclass
 from enum import Enum
 from itertools import groupby
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
+
+import msgspec
 
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube.conflicts import Conflicts, Neighbours, TermIndex
@@ -52,7 +54,7 @@ class Obstacle(Enum):
     RESOURCES = "the other nodes that could run it have too few free resources"
 
 
-class UnplacedPod(NamedTuple):
+class UnplacedPod(msgspec.Struct, frozen=True, gc=False):
     """A pod that would stay Pending, and the resources that the nodes lack for it, if any."""
 
     pod: PodSummary

@@ -221,11 +221,13 @@ def build_go_module(module: GoModule) -> Path:
         with progress_step(f"fetching the Go modules of {module.name}"):
             _run_go(module, "mod", "download")
         edited = _prepare_edited_sources(module, partial)
+        # With -trimpath, Go would cache a replaced module under the version that it replaces, and
+        # compile the packages that our modules share once for each of them.
         for program, package in module.programs.items():
             with progress_step(f"building {program}"):
                 _run_go(
                     module,
-                    *("build", "-trimpath", _FAST_BUILD_FLAGS, "-ldflags", module.ldflags, *edited),
+                    *("build", _FAST_BUILD_FLAGS, "-ldflags", module.ldflags, *edited),
                     *("-o", str(partial / program), package),
                 )
     return target

@@ -58,8 +58,8 @@ def _reboot_during_reset(operator: Operator) -> None:
     operator.run_restore(*_BEFORE)
     operator.follow(until=RESET_TITLE)
     # The reset would be over in seconds, so its etcd hangs. The reboot removes this mount.
-    _SERVER.write_file("/root/hanging-etcd", "#!/bin/sh\nexec sleep infinity\n", 0o755)
-    _SERVER.check_output("mount", "--bind", "/root/hanging-etcd", str(paths.PROGRAMS / "etcd"))
+    _SERVER.write_file("/opt/hanging-etcd", "#!/bin/sh\nexec sleep infinity\n", 0o755)
+    _SERVER.check_output("mount", "--bind", "/opt/hanging-etcd", str(paths.PROGRAMS / "etcd"))
     operator.run_action()
     flag = _SERVER.root / paths.RESET_FLAG.relative_to("/")
     _SERVER.wait_until("reset flag", flag.exists, timeout=60.0)

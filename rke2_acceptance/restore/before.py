@@ -163,6 +163,8 @@ def _get_snapshot_version(ctx: RestoreContext) -> str:
 def check_snapshot_fits(ctx: RestoreContext, node: Node) -> Iterator[str]:
     """Yield a finding if the snapshot exceeds the server's etcd quota or its free disk space."""
     if ctx.run.settled:
+        # The restore's own files now take up the room that they were found to have.
+        ctx.facts["servers"] = "measured before they were stopped"
         return
     assert ctx.run.verification.digest is not None
     size = ctx.run.verification.digest.size

@@ -105,6 +105,10 @@ class _Restore:
         yield from self._wait_for_running_commands()
         yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
         if self.list_marked("reset"):
+            if self.attempt.is_over and self.list_unmarked("record"):
+                # These nodes were added or rebuilt after the restore, so it must not stop them.
+                return
+            yield self._admit_joined_servers()
             yield self._prepare_returned_servers()
             yield self._guard_nodes()
             yield self._stop_after_failed_reset()
@@ -198,6 +202,23 @@ class _Restore:
             (state for name, state in needing.items() if name not in guarded),
             "guard",
             note="RKE2 keeps running, but cannot start again until its turn, even after a reboot.",
+        )
+
+    def _admit_joined_servers(self) -> Action | None:
+        """Return the action for the servers that were off, and that someone has rejoined by hand.
+
+        Without its database, such a server could not join again beside its own old member.
+        """
+        members = {member.node for member in self.first.members}
+        commands = tuple(
+            NodeCommand(state.name, step)
+            for state in self.list_unmarked("started", "stopping", "stopped")
+            if state.name in members and state.has_database and "started" in self.first.markers
+            if not (state.has_old_script and state.record.id == self.attempt.id)
+            for step in ("guard", "admit")
+        )
+        return (
+            Action("Record the servers that have rejoined already", commands) if commands else None
         )
 
     def _prepare_returned_servers(self) -> Action | None:

@@ -25,6 +25,10 @@ has() { [ -e "$HERE/$1" ]; }
 write_file() { cat >"$1.new" && sync "$1.new" && mv -T "$1.new" "$1" && sync "$1"; }
 # A marker without a value is empty, so that it also fits on a full disk.
 mark() { echo "$2" | sed "/^\$/d" | write_file "$HERE/$1" && sync "$HERE" || exit; }
+mark_started() {
+    mark blocked "$(date +%s)"
+    mv -T "$HERE/blocked" "$HERE/started" && sync "$HERE"
+}
 digest_of() { sha256sum "$1" | cut -d " " -f 1; }
 current_attempt() { cat "$STATE_DIR/current" 2>/dev/null; }
 installed_version() { "$PREFIX/bin/rke2" --version | head -n 1 | cut -d " " -f 3; }
@@ -367,8 +371,13 @@ step_start() {
     for FILE in $(ls "$SEAL_DIR" 2>/dev/null | grep -E "^(sealed|reset|restored)-"); do
         mv -T "$SEAL_DIR/$FILE" "$HERE/drill-$FILE" || exit
     done
-    mark blocked "$(date +%s)"
-    mv -T "$HERE/blocked" "$HERE/started" && sync "$HERE" && start_unit
+    mark_started && start_unit
+}
+# This is for a server that was off, and has joined the restored etcd without this script.
+step_admit() {
+    require_before_reset
+    has_database && ! has stopping || refuse "this server has not joined by itself"
+    mark_started
 }
 step_start_again() {
     require_open

@@ -211,6 +211,7 @@ STEPS = [
             "rm kubelet": "not come back: kube-system/kube-proxy-",
         },
     ),
+    ("admit", "", HAS_RESET | dict.fromkeys(("rm -r $DB/etcd", "touch $H/stopping"), "by itself")),
     ("hold-plan servers", STARTED, NOT_STARTED | CLOSED),
     ("readmit a", STARTED, NOT_STARTED | repeated("readmitted-a")),
     ("delete-node a", STARTED, NOT_STARTED | repeated("deleted-a")),

@@ -233,6 +233,14 @@ def test_only_one_restored_cluster_gets_more_nodes(at):
     assert "lists its nodes" in at("second").observed(objects=None).next()
 
 
+def test_a_server_that_has_joined_by_other_means_keeps_its_database(at):
+    moment = at("done").node(THIRD, record=AttemptRecord())
+    assert moment.next() == f"guard {THIRD}, admit {THIRD}"
+    assert moment.decided(is_over=True).next() == "done"
+    returned = at("third").node(THIRD, record=AttemptRecord(), files={"db/etcd/member/wal"})
+    assert returned.next() == f"guard {THIRD}, stop {THIRD}, set-aside {THIRD}"
+
+
 def test_a_server_with_only_etcd_needs_an_api_server(at):
     moment = at("one agent").off(SECOND, THIRD)
     etcd_only = replace(moment.observation.nodes[FIRST].node, has_api_server=False)

@@ -1,4 +1,7 @@
-"""The format of the file that runs one action, and of the failures that it records."""
+"""The format of the file that runs one action, and of the failures that it records.
+
+The embedded lab reads these files too, so this module imports nothing else from the package.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +10,6 @@ import shlex
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
-
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.private_directory import PrivateDirectory
 
 FAILURE_PREFIX: Final = "failure-"
 _COMMANDS_HEADING: Final = "\n# The commands of this action.\n"
@@ -97,9 +97,9 @@ class FailureRecord:
     def load(cls, path: Path) -> FailureRecord | None:
         """Return the record in a file, or None if it is missing or damaged."""
         try:
-            with PrivateDirectory(path.parent).open_reader(path.name) as file:
+            with path.open("rb") as file:
                 text = file.read(_MAX_RECORD_BYTES).decode(errors="replace")
-        except (OSError, LedgerError):
+        except OSError:
             return None
         match = re.fullmatch(r"(\d{1,3}) (\d{1,7})\n(.*)", text, re.DOTALL)
         return cls(int(match[1]), int(match[2]), match[3]) if match else None

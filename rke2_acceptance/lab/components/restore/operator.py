@@ -23,12 +23,12 @@ from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
 from rke2_acceptance.restore.action_file import ActionFile, FailureRecord, RemoteCommand
-from rke2_acceptance.restore.scripts import STATE_DIR
 
 # A reset or a start that takes longer is stuck, which is for the gates to find out.
 _SETTLE_SECONDS = 3.0
 _REPLAY_SPEED = 10
 _MAX_ERRORS_LENGTH = 4000
+_STATE_DIR = "/var/lib/rke2-restore"
 
 
 async def run_printed_command(world: World, line: str, directory: Path) -> tuple[int, str]:
@@ -218,5 +218,5 @@ def _has_guard(host: Host) -> bool:
 
 def _read_shared_files(host: Host) -> dict[str, str]:
     """Return the statements that the suite keeps on the host, by path."""
-    paths = (f"{STATE_DIR}/{name}/shared.json" for name in host.files.list_directory(STATE_DIR))
+    paths = (f"{_STATE_DIR}/{name}/shared.json" for name in host.files.list_directory(_STATE_DIR))
     return {path: host.files.read(path).decode() for path in paths if host.files.exists(path)}

@@ -1,6 +1,6 @@
 # Finds and ends containers through runc, which also works after RKE2 has stopped its containerd.
 # A container is known by the annotations of its bundle. A tenant's etcd has the same process name.
-CONTROL_PLANE="kube-apiserver kube-controller-manager kube-scheduler cloud-controller-manager"
+CONTROL_PLANE="kube-apiserver|kube-controller-manager|kube-scheduler|cloud-controller-manager"
 PLATFORM_NAMESPACES="kube-system|calico-system|tigera-operator|kube-flannel|cilium|cilium-system"
 PLATFORM_NAMESPACES="$PLATFORM_NAMESPACES|ingress-nginx|traefik|kube-vip|kube-vip-system|metallb-system"
 PLATFORM_PODS="kube-proxy|canal|calico|tigera-operator|flannel|kube-flannel|cilium|multus|coredns"
@@ -44,21 +44,26 @@ signal_containers() {
     shift
     for CONTAINER in "$@"; do run_runc kill "$CONTAINER" "$SIGNAL" 2>/dev/null; done
 }
+# The first argument is the seconds until SIGKILL. The others are containers.
 end_containers() {
+    GRACE_SECONDS=$1
+    shift
     signal_containers TERM "$@"
-    retry 30 have_ended "$@" || {
+    retry "$GRACE_SECONDS" have_ended "$@" || {
         signal_containers KILL "$@"
         retry 10 have_ended "$@"
     }
 }
-# The arguments are components. The kubelet names a static pod after its component and its node.
+# The arguments are those seconds and a pattern of components. The kubelet names a static pod after
+# its component and its node.
 end_static_pods() {
-    NAMES="kube-system/($(echo "$@" | tr " " "|"))-$NODE"
+    NAMES="kube-system/($2)-$NODE"
     CONTAINERS=$(list_containers) &&
-        end_containers $(echo "$CONTAINERS" | grep -E " container $NAMES\$" | cut -d " " -f 1)
+        end_containers "$1" $(echo "$CONTAINERS" | grep -E " container $NAMES\$" | cut -d " " -f 1)
 }
 # Manifests, shims, sandboxes and mounts stay, because RKE2's own cleanup needs them.
-end_control_plane() { end_static_pods $CONTROL_PLANE && end_static_pods etcd; }
+# An API server with open watches outlasts any short wait, and only etcd has data to write.
+end_control_plane() { end_static_pods 10 "$CONTROL_PLANE" && end_static_pods 30 etcd; }
 
 # Cilium's Envoy does not watch the API, and a restart would cut the connections that it carries.
 select_platform_containers() {

@@ -103,12 +103,12 @@ class _Restore:
         yield build_stop(conditions.check_no_other_attempt(self.attempt, self.observation))
         yield build_stop(self._check_attempt_can_continue())
         yield from self._wait_for_running_commands()
-        yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
         if self.list_marked("reset"):
             if self.attempt.is_over and self.list_unmarked("record"):
                 # These nodes were added or rebuilt after the restore, so it must not stop them.
                 return
             yield self._admit_joined_servers()
+            yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
             yield self._prepare_returned_servers()
             yield self._guard_nodes()
             yield self._stop_after_failed_reset()
@@ -120,6 +120,7 @@ class _Restore:
             rejoin = Rejoin(self.cluster, self.attempt, self.observation, self.has_failed)
             yield from rejoin.list_decisions()
             return
+        yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
         yield build_stop(baselines.check_databases_exist(self.attempt, self.observation.servers))
         yield build_stop(self._check_authorized())
         if "off-majority" not in self.attempt.accepted:

@@ -405,7 +405,7 @@ step_refresh() {
             refuse "runc lists no container of the platform"
         mark stale-containers "$(echo "$CONTAINERS" | select_platform_containers)"
     fi
-    end_containers $(cut -d " " -f 1 "$HERE/stale-containers") ||
+    end_containers 30 $(cut -d " " -f 1 "$HERE/stale-containers") ||
         refuse "a container of the platform has survived SIGKILL"
     retry 120 are_pods_back "$HERE/stale-containers" ||
         refuse "these pods have not come back: $(echo $MISSING_PODS)"

@@ -189,6 +189,7 @@ def test_a_reset_by_hand_stops_both_directions(at, sign):
         text = choose(moment.node(SECOND, reset_signs=(sign,)))
         assert f"was reset outside this restore, which left {sign}" in text
         assert "let the other servers rejoin" in text
+    assert "was reset outside" in at("second").node(THIRD, reset_signs=(sign,)).next()
 
 
 def test_killall_is_offered_only_under_its_rule(at):

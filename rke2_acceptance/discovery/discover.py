@@ -101,14 +101,16 @@ def build_seed(host: str, ssh_config: Path | None, *, rehearsal: bool = False) -
     )
 
 
-def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
+def discover_cluster(
+    seed: Cluster, client: RemoteClient, *, expects_outage: bool = False
+) -> Discovery:
     """Discover the cluster of the seed's server, through a client that was created for the seed.
 
     Raises:
         InconclusiveError: The server did not tell which nodes there are.
     """
     seed = use_nodes(seed, seed.nodes, client)
-    server = query_login_server(seed, client)
+    server = query_login_server(seed, client, expects_outage=expects_outage)
     cluster, configured_cni, facts = reach_nodes(seed, server, client)
     unverified = frozenset(node.name for node in cluster.nodes if node.name not in facts)
     cluster, installed = _detect_parts(cluster, configured_cni, facts, client)

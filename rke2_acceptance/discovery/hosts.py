@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.identity import (
     build_kube_system_command,
     parse_kube_system_uid,
@@ -148,11 +149,13 @@ class LoginServer:
     cluster_uid: str
 
 
-def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
+def query_login_server(
+    seed: Cluster, client: RemoteClient, *, expects_outage: bool = False
+) -> LoginServer:
     """Return what the only node of `seed` knows about its cluster.
 
     kubectl runs at its default path together with the first command, which saves round trips on
-    most clusters.
+    most clusters. If an outage is expected, it runs only after a quicker test of etcd.
 
     Raises:
         InconclusiveError: The host is unreachable, is no RKE2 server, or refuses sudo.
@@ -162,7 +165,8 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
     server = seed.first_control_plane
     facts_request = build_facts_request(seed, server.name)
     settings_request = build_startup_request(seed, server)
-    results = client.send([facts_request, settings_request, *_list_kubectl_requests(seed)])
+    early_requests = [] if expects_outage else _list_kubectl_requests(seed)
+    results = client.send([facts_request, settings_request, *early_requests])
     facts = read_host_facts(results[facts_request])
     if not (facts.has_installed("rke2-server") or facts.has_installed("rke2-agent")):
         observed = f"{server.name} has no RKE2: systemd knows neither rke2-server nor rke2-agent"
@@ -189,8 +193,10 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
         raise InconclusiveError(Finding(str(error), where=server.name)) from None
     if paths != Rke2Paths():
         client.extend(seed := replace(seed, nodes=(replace(server, paths=paths),)))
-        client.refresh(_list_kubectl_requests(seed))
+        client.refresh(early_requests)
     try:
+        if expects_outage:
+            _require_etcd_not_failed(seed, client)
         return LoginServer(facts, *_list_nodes(seed, client))
     except InconclusiveError as error:
         if settings.get("disable-apiserver", [""])[-1] == "true":
@@ -204,6 +210,16 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
             fix=failure.fix,
         )
         raise ApiUnavailableError(reason, facts, paths) from None
+
+
+def _require_etcd_not_failed(seed: Cluster, client: Client) -> None:
+    """Raise `InconclusiveError` if the API server runs without etcd, where lists only time out."""
+    try:
+        readyz = Api(seed, client).local_response(seed.first_control_plane, "/readyz")
+    except InconclusiveError:
+        return
+    if "[-]etcd " in readyz.body:
+        raise InconclusiveError("its /readyz reports that etcd has failed")
 
 
 def _list_kubectl_requests(seed: Cluster) -> list[Request]:

@@ -102,7 +102,7 @@ def _discover_once(config: pytest.Config) -> Cluster:
     client = config.stash[CLIENT]
     seed = _build_seed(config)
     try:
-        discovery = discover_cluster(seed, client)
+        discovery = discover_cluster(seed, client, expects_outage=_is_restore(config))
     except InconclusiveError as error:
         cluster = _build_undiscovered_cluster(config, seed, error)
     else:
@@ -113,6 +113,11 @@ def _discover_once(config: pytest.Config) -> Cluster:
     client.extend(cluster)
     client.pop_evidence()
     return cluster
+
+
+def _is_restore(config: pytest.Config) -> bool:
+    """Return whether the run is a step of a restore."""
+    return str(config.option.markexpr).strip().startswith("restore_")
 
 
 def _require_lab_node(host: str, client: RemoteClient) -> None:
@@ -140,7 +145,7 @@ def _build_undiscovered_cluster(
     checks_health = settings.selects_health(config) and settings.runs_checks(config)
     if isinstance(error, AgentLoginError) and checks_health:
         return replace(describe_login_agent(seed, reason, config.stash[CLIENT]), name=name)
-    is_restore = config.option.markexpr.strip().startswith("restore_")
+    is_restore = _is_restore(config)
     # Except in a restore, the operator can name a server that has an API instead.
     is_wrong_server = isinstance(error, EtcdOnlyLoginError) and not is_restore
     if isinstance(error, ApiUnavailableError) and not is_wrong_server:

@@ -51,9 +51,9 @@ class Operator:
         self.on(SURVIVOR, "rke2 etcd-snapshot save --name nightly")
         return self.on(SURVIVOR, f"ls {DATA_DIR}/server/db/snapshots | grep nightly").strip()
 
-    def lose_quorum(self):
+    def lose_quorum(self, *faults):
         self.on("server-3", f"systemctl stop rke2-server; rke2-killall.sh; rm -rf {DATA_DIR}")
-        self.lab.plant({"node-dead": "server-1"}, {"api-refused": SURVIVOR})
+        self.lab.plant({"node-dead": "server-1"}, *faults)
 
 
 @pytest.fixture
@@ -67,6 +67,8 @@ def test_before_passes_at_the_second_call_and_a_colleague_takes_over(operator):
     operator.lose_quorum()
     refusal = operator.start("restore", "before", f"--snapshot={snapshot}")
     assert "server-3 (192.0.2.13): wiped" in refusal.screen
+    # Without a quorum, that request would only time out.
+    assert "get nodes" not in "".join(operator.lab.list_commands(SURVIVOR))
     passed = operator.follow(refusal)
     assert passed.status == 0
     attempt_id = re.search(r"Its id is ([\w-]+)", passed.text)[1]
@@ -88,7 +90,7 @@ def test_before_passes_at_the_second_call_and_a_colleague_takes_over(operator):
 def test_init_drafts_and_gives_another_machine_no_sudo_until_it_is_confirmed(operator):
     snapshot = operator.save_snapshot()
     operator.on("server-3", f"echo {'a' * 32} > /etc/machine-id")
-    operator.lose_quorum()
+    operator.lose_quorum({"api-refused": SURVIVOR})
     earlier = len(operator.lab.list_commands("server-3"))
     drafted = operator.start("init")
     assert drafted.status == 1

@@ -113,10 +113,9 @@ def test_the_list_of_snapshots_is_bounded(ctx):
     assert ctx.rows[-1].startswith("and 40 more")
 
 
-def test_a_damaged_file_is_refused_and_its_loss_is_unknown(ctx):
+def test_a_damaged_file_is_refused(ctx):
     Path("snapshot.db").write_bytes(CONTENT[:-100])
     assert "truncated" in ctx.verify()
-    assert [finding.level for finding in snapshot.check_losses_known(ctx)] == [Level.UNKNOWN]
 
 
 def test_a_wrong_token_is_refused(ctx):

@@ -402,3 +402,25 @@ def test_after_waits_for_broken_workloads_but_not_for_counts_of_restarts(at, mon
     findings = [Finding("restarted", code="H17.restarts"), Finding("is down", code="H16.not-ready")]
     monkeypatch.setattr(after.registry, "run_health_check", lambda _ctx: findings)
     assert set(at("done").check(after.check_workloads).splitlines()) == {"is down"}
+
+
+def test_a_step_that_was_undone_is_repeated_after_the_reset_too(at):
+    assert at("second").node(THIRD, has_listeners=True).next() == f"stop {THIRD}"
+    assert at("second").settings(THIRD, has_server_drop_in=False).next() == f"set-server {THIRD}"
+    assert at("second").node(THIRD, remove=["set-aside"]).next() == f"set-aside {THIRD}"
+    assert f"stage-release {THIRD}" in at("third").decided(version=OLD_VERSION).next()
+
+
+def test_an_agent_whose_command_has_failed_gets_it_again_at_the_end(at):
+    assert at("second").node(AGENT, unit_state="inactive").next() == f"start-again {AGENT}"
+    stopped = at("finish").node(AGENT, unit_state="inactive")
+    assert stopped.next(failed="start-again") == f"start-again {AGENT}"
+    registration = at("one agent").observation.registration
+    waiting = at("finish").node(AGENT, remove=["started"]).observed(registration=registration)
+    assert waiting.next(failed="restart") == f"enroll {AGENT}, restart {AGENT}"
+
+
+def test_after_requires_a_ready_endpoint(at, monkeypatch):
+    failing = replace(at("done").observation.nodes[FIRST].readyz, status=500, body="[-]etcd failed")
+    monkeypatch.setattr(after.Api, "readyz_through_vip", lambda _api: failing)
+    assert "500" in at("done").check(after.check_endpoint_serves_snapshot)

@@ -45,7 +45,7 @@ _NUMBERS_AND_IDS: Final = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]{8,}\b|\d+", re.IGN
 _ERROR_KEY_LENGTH = 160
 _POLL_COUNT: Final = 10
 """How many times the logs are read again while waiting for errors to stop."""
-_STOP_HINT = "STOP, do not restore again; see the runbook's step 6 and its recovery options"
+_STOP_HINT = "STOP, do not restore again; only the lead may choose among the recovery options"
 _ParsedLines: TypeAlias = "list[tuple[str, LogEntry, LogLine]]"
 
 
@@ -126,7 +126,7 @@ def _check_no_damage_or_restart(
 ) -> Iterator[str]:
     """Yield a finding for a restart, each kind of corruption or crash, and failures to start."""
     if journal.restarts != initial_restarts:
-        detail = f"NRestarts is {journal.restarts}, it was {initial_restarts} when the drill began"
+        detail = f"NRestarts is {journal.restarts}, it was {initial_restarts} at the start"
         yield Finding("systemd restarted rke2-server by itself", details=[detail])
     texts_by_problem: dict[str, list[str]] = {}
     for source, _, line in lines:

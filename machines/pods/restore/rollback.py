@@ -71,6 +71,8 @@ def _begin(operator: Operator) -> None:
 
 def _stage(operator: Operator) -> None:
     """Require that every node has the old images and still runs, when the first stop is due."""
+    # With every node cordoned, the budget would hold the drain until its time limit.
+    cluster.kubectl(workload.NAMESPACE_OPTION, "delete", "poddisruptionbudget", "web")
     operator.follow(until="Stop")
     for node in map(Container, topology.NODES):
         require_texts(node.check_output("ls", f"{cluster.DATA_DIR}/agent/images"), ["rke2-images"])

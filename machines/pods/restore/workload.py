@@ -113,8 +113,9 @@ def require_undisturbed_pods() -> Iterator[None]:
 
 def list_containers(machine: Machine, namespace: str, name: str) -> list[str]:
     """Return the IDs of the node's running containers with this name. It needs no containerd."""
-    runc = (f"{cluster.DATA_DIR}/bin/runc", "--root=/run/containerd/runc/k8s.io")
-    listing = json.loads(Container(machine).check_output(*runc, "list", "--format=json"))
+    runc = f"{cluster.DATA_DIR}/bin/runc --root=/run/containerd/runc/k8s.io list --format=json"
+    # runc fails if a container is deleted while it lists them.
+    listing = json.loads(Container(machine).check_output("sh", "-c", f"{runc} || {runc}"))
     return sorted(
         container["id"]
         for container in listing or ()

@@ -143,7 +143,8 @@ def _is_cri_ready() -> bool:
 
 def _has_old_pod_stopped(component: str, uid: str) -> bool:
     """Return whether every running container of the component belongs to the pod with this UID."""
-    result = _run_crictl("ps", f"--name=^{component}$", "--output=json")
+    in_namespace = "--label=io.kubernetes.pod.namespace=kube-system"
+    result = _run_crictl("ps", f"--name=^{component}$", in_namespace, "--output=json")
     return result.returncode == 0 and all(
         container["labels"]["io.kubernetes.pod.uid"] == uid
         for container in json.loads(result.stdout).get("containers", [])

@@ -120,6 +120,9 @@ class Container:
 
     def power_off(self) -> None:
         """Kill every process of the machine without a shutdown. `start` boots it again."""
+        # Open connections keep the network namespace alive for a while. With its interface, it
+        # would still answer, and the next boot could not create one of the same name.
+        self.check_output("ip", "link", "delete", "eth0")
         cgroups.kill_processes(self.machine.name)
 
     def _build_start_script(self, layers: Layers) -> str:

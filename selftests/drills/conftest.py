@@ -2,13 +2,14 @@
 
 import contextlib
 from dataclasses import dataclass, field
+from itertools import count
 from typing import Any
 
 import asyncssh
 import pytest
 
 from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule, build_probes
-from selftests.drills.clock import PatientClock, Stepped
+from selftests.drills.clock import ALL, PatientClock, Stepped, wait_until
 from selftests.drills.readyz import PORT, VIP, Certificates, ReadyzServer
 from selftests.transport.conftest import Site, site, wetopi
 
@@ -47,13 +48,21 @@ class Stage:
     def running(self):
         """Return a sampler that advances by itself."""
         clock = PatientClock()
+        started_samples = count(step=len(ALL))
+
+        def pause(stop, seconds):
+            # On a busy machine, unfinished samples would pile up and look like an outage.
+            expected = next(started_samples)
+            wait_until(lambda: stop.is_set() or len(self.records) >= expected)
+            clock.pause(stop, seconds)
+
         return Sampler(
             build_probes(self.link(), VIP, PORT, self.certificates.client),
             SamplingSchedule(0.05, 5.0),
             sink=self.records.append,
             on_change=lambda _change: None,
             clock=clock,
-            pause=clock.pause,
+            pause=pause,
         )
 
     def forward(self, target):

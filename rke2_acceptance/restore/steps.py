@@ -99,6 +99,12 @@ def _choose_next(
 def _count_step(ctx: RestoreContext, action: Action) -> str:
     """Count the action unless it was the last one too, and return the progress."""
     attempt = ctx.attempt
+    if not attempt.step_number:
+        # Release 0.4.0 did not count the actions that it has printed.
+        markers = ("record", "saved", "uploaded", "stopped", "set-aside", "reset", "started")
+        attempt.step_number = sum(
+            bool(ctx.observation.list_marked(attempt.id, marker)) for marker in markers
+        )
     if attempt.step_title != action.title:
         attempt.step_title = action.title
         attempt.step_number += 1

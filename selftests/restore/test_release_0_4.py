@@ -39,6 +39,7 @@ def open_old_restore(lab, guarded=NODES, stopped=()):
 def test_it_is_finished_or_abandoned(lab, progress, step):
     open_old_restore(lab, **progress)
     if step == "next":
+        assert not lab.step("next").headline.startswith("Step 1 ")
         lab.finish()
         assert f"DNS and ingress on {AGENT}." in lab.step("after").text
     else:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.components.nodes.rke2_config import CONFIG_PATH
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.restore.attempt import Attempt
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.api import Readyz
     from rke2_acceptance.components.nodes.setting_values import TokenDigest
     from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.restore.attempt import Attempt
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +28,16 @@ class AttemptRecord:
     digest: str = ""
     version: str = ""
     replaces: tuple[str, ...] = ()
+
+    def to_attempt(self) -> Attempt:
+        """Return an attempt that has only what the node has recorded."""
+        return Attempt(
+            id=self.id,
+            server=self.server,
+            digest=self.digest,
+            version=self.version,
+            replaces=self.replaces,
+        )
 
 
 @dataclass(frozen=True, slots=True)

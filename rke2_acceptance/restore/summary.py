@@ -19,13 +19,13 @@ from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.restore import conditions
 from rke2_acceptance.restore.actions import Action, Stop, Wait
-from rke2_acceptance.restore.attempt import Attempt
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.restore.actions import Decision
+    from rke2_acceptance.restore.attempt import Attempt
     from rke2_acceptance.restore.context import RestoreContext
     from rke2_acceptance.restore.state import NodeState, Observation
 
@@ -75,13 +75,7 @@ def _find_current_attempt(attempt: Attempt, observation: Observation) -> Attempt
     replaced_ids = {earlier for record in records for earlier in record.replaces}
     for record in records:
         if record.id not in known_ids | replaced_ids:
-            return Attempt(
-                id=record.id,
-                server=record.server,
-                digest=record.digest,
-                version=record.version,
-                replaces=record.replaces,
-            )
+            return record.to_attempt()
     return attempt
 
 

@@ -82,16 +82,9 @@ def find_open_attempt(ctx: RestoreContext) -> None:
     continue_attempt(ctx, stored if stored and not stored.is_over else Attempt())
     records = list_open_records(ctx)
     if records and records[0].id != ctx.attempt.id:
-        record = records[0]
-        attempt = Attempt(
-            id=record.id,
-            server=record.server,
-            digest=record.digest,
-            version=record.version,
-            replaces=record.replaces,
-            off=ctx.attempt.off,
-            destroyed=ctx.attempt.destroyed,
-        )
+        attempt = records[0].to_attempt()
+        attempt.off = ctx.attempt.off
+        attempt.destroyed = ctx.attempt.destroyed
         continue_attempt(ctx, attempt)
         # A node that was off when the restore ended may have come back with its guard.
         attempt.is_over = False

@@ -152,7 +152,7 @@ def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Dec
 
         def decide_again() -> Decision:
             ctx.run.client.drop_repeated_evidence()
-            return choose(ctx.observe())
+            return choose(takeover.observe_with_decisions(ctx))
 
         def is_decided(latest: Decision) -> bool:
             is_slow = any(

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import HostCommand
     from rke2_acceptance.restore.context import RestoreContext
-    from rke2_acceptance.restore.state import AttemptRecord
+    from rke2_acceptance.restore.state import AttemptRecord, Observation
 
 
 def find_newest_copy(ctx: RestoreContext, attempt_id: str) -> Attempt | None:
@@ -55,6 +55,15 @@ def adopt_decisions(ctx: RestoreContext, attempt_id: str) -> None:
     ctx.add_statements()
     if attempt.off.keys() != observed_off:
         ctx.observe()
+
+
+def observe_with_decisions(ctx: RestoreContext) -> Observation:
+    """Observe the nodes again, and take what a colleague has decided since the last time."""
+    ctx.observe()
+    newest = find_newest_copy(ctx, ctx.attempt.id)
+    if newest and newest.revision > ctx.attempt.revision:
+        adopt_decisions(ctx, ctx.attempt.id)
+    return ctx.observation
 
 
 def continue_attempt(ctx: RestoreContext, attempt: Attempt) -> None:

@@ -49,6 +49,27 @@ def test_a_late_takeover_finishes_the_restore_and_a_repetition_needs_the_lead(la
     assert "has restored this snapshot already" in lab.before(**again).failures["attempt"]
 
 
+def test_a_decision_that_a_colleague_records_during_a_wait_is_kept(lab, monkeypatch):
+    lab.hand_over("first")
+    lab.begin()
+    [start] = lab.advance(until="start").commands
+    lab.hand_over()
+    lab.begin()
+    lab.hand_over("first")
+    assert lab.try_command(start)[0] == 0
+
+    def decide_meanwhile():
+        monkeypatch.undo()
+        lab.hand_over()
+        lab.accept("volumes")
+        lab.hand_over("first")
+        lab.pass_time()
+
+    monkeypatch.setattr(lab, "pass_time", decide_meanwhile)
+    assert lab.step("next", may_wait=True).commands
+    assert lab.workspace.load().accepted["volumes"] == "Lead: I accept it"
+
+
 def test_a_takeover_with_the_api_down_asks_for_nothing_but_the_same_nodes(lab):
     attempt_id = lab.begin()
     lab.obey(lab.advance(until="reset"))

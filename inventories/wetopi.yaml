@@ -1,5 +1,5 @@
 # The site of the built-in runbook. It has a real address, so use it only with --plan or --lab.
-# Keys: docs/inventory.md and docs/runbook/inventory.md.
+# Every key is described in docs/inventory.md.
 # Relative paths are relative to this file, `~` is the operator's home.
 
 name: wetopi
@@ -179,7 +179,7 @@ tofu:
 # group_vars: {vip: ..., pods: ..., services: ..., tls_san: ..., server_url: ...}
 
 # How the Proxmox nodes are reached from ops01, so that 0.6 is measured instead of attested. Neither the
-# runbook nor the handbook says (docs/runbook/inventory.md, "Access to the Proxmox nodes"):
+# runbook nor the handbook says (docs/inventory.md, "Access to the Proxmox nodes"):
 # proxmox:
 #   ns3243421: {address: ..., user: root}
 

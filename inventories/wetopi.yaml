@@ -208,6 +208,7 @@ limits:
   outage_longest: 10           # [suite] the one API outage that stopping a control plane may cause ...
   outage_window: 15            # [suite] ... must fall within this window; none is allowed later
   outage_watch: 60             # [suite] how long the control plane stays stopped
+  outage_lease: 40             # [suite] meanwhile, every other Ready node must renew its Lease in this time
   undo_failover: 120           # [suite] keepalived is restarted automatically after this time (C.5)
   undo_outage: 600             # [suite] the same for rke2-server (C.6, F6-2)
   sampler_interval: 0.25       # [suite] between the starts of two samples

@@ -198,7 +198,7 @@ not_breaking:
     faults:
       [vip-moves-to-the-wrong-peer, vip-never-comes-back, vip-two-holders-on-failover,
        vip-takes-long, vip-stays-after-stop, etcd-election-takes-long, killall-leaves-etcd,
-       old-killall, database-mounted,
+       old-killall, database-mounted, node-needs-server,
        server-stop-fails, server-stop-takes, server-start-fails, server-writes, reboot, boot-takes,
        drained-node-stays-cordoned, eviction-accepted-but-pod-stays, pdb-forbids]
   - reason: This changes only what happens during the snapshot and restore drills.

@@ -138,6 +138,7 @@ def build_run_cards(
     elif abort_reason or missed or not (records or roll_run):
         has_gates = roll_run or not records or _list_phases(record.key for record in records)
         noun = "gate" if has_gates else "check"
+        missed -= _count_further_missed_nodes(run, records) if missed else 0
         reasons = [abort_reason, missed and f"{format_count(missed, noun)} not reached"]
         cards.append(
             Card(
@@ -153,6 +154,14 @@ def build_run_cards(
         )
         return [roll_cards.build_roll_success_card(roll_run, log, summary)]
     return cards or [_build_success_card(records, log, run)]
+
+
+def _count_further_missed_nodes(run: LoggedRun, records: Sequence[GateRecord]) -> int:
+    """Return how many of the tests without a verdict only repeat a gate for another node."""
+    selected = as_list(run.start and run.start.fields.get("gates"))
+    missed = set(map(str, selected)) - {record.key for record in records} - run.not_due.keys()
+    gate_ids = [key.partition("[")[0] for key in missed if "::" not in key]
+    return len(gate_ids) - len(set(gate_ids))
 
 
 def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
@@ -181,10 +190,11 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     graph = log.build_graph()
     selection, noun = describe_selection(graph.exclude_repeated_gates(verdicts) or skipped)
     statuses, is_health = list_gate_statuses(log), selection == _HEALTH_SELECTION
+    gate_verdicts = _list_gate_verdicts(record for record in records if record.key in verdicts)
     card = Card(
         CardStatus.ALL_PASSED,
         "",
-        _format_pass_summary(records, list(verdicts.values()), noun, records[0].started),
+        _format_pass_summary(records, gate_verdicts, noun, records[0].started),
         selection=selection,
     )
     is_complete = (
@@ -230,6 +240,15 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
             card.rows["why"] = [to_single_line(first.summary)]
     card.rows |= build_advice_rows(step)
     return card
+
+
+def _list_gate_verdicts(records: Iterable[GateRecord]) -> list[Verdict]:
+    """Return one verdict for each gate, as its row shows it, however many nodes it ran on."""
+    latest = {record.key: record for record in records}
+    by_gate: dict[str, list[Verdict]] = {}
+    for record in latest.values():
+        by_gate.setdefault(record.gate, []).append(record.verdict)
+    return [min(verdicts, key=VERDICT_ORDER.index) for verdicts in by_gate.values()]
 
 
 def _format_pass_summary(

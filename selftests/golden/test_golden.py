@@ -59,8 +59,10 @@ def test_the_rehearsal_gives_its_verdicts_and_leaks_no_planted_secret(tmp_path):
             check=False,
         )
 
-    output = Ended(rehearsal.returncode, rehearsal.stdout).text
-    assert rehearsal.returncode == 0, output
+    assert rehearsal.returncode == 0, rehearsal.stdout
+    assert (planted.reports / "lab" / "apply-log.html").is_file()
+    run_outputs = [path.read_text("utf-8") for path in planted.reports.glob("*.txt")]
+    output = Ended(0, "\n".join([rehearsal.stdout, *run_outputs])).text
     gates = [line for line in log_lines(planted.reports) if line["kind"] == "gate"]
     assert_matches_golden(
         "rehearsal.txt",

@@ -15,7 +15,7 @@ from rke2_acceptance.components.nodes.restore_guard import (
     FOLLOW_THE_RESTORE,
     interferes_with_restore,
 )
-from rke2_acceptance.health.examination.known_causes import Log
+from rke2_acceptance.health.examination.known_causes import Log, Topic
 from rke2_acceptance.health.examination.log_reader import POD_LOGS, format_log_command, read_log
 from rke2_acceptance.health.examination.reduction import Strength, find_decisive_lines
 from rke2_acceptance.inventory.text import format_first_names, sanitize
@@ -67,7 +67,7 @@ class _Suspicion:
     diagnose: str = ""
 
 
-def explain_node(node: Node, evidence: Evidence) -> Explanation:
+def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> Explanation:
     """Return what the evidence says about the node's failure."""
     state = evidence.state
     lines, unread = _reduce_logs(node, evidence)

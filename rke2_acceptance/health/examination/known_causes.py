@@ -1,4 +1,4 @@
-"""Loads the data files that say what the log lines of a failed node mean."""
+"""Loads the data files that say what log lines and the messages of Kubernetes mean."""
 
 import re
 from enum import StrEnum
@@ -13,13 +13,24 @@ from rke2_acceptance.inventory.document import FastSafeLoader
 
 
 class Log(StrEnum):
-    """The logs of a node. Each program depends on those before it."""
+    """Where a line comes from. Each program of a node depends on those before it."""
 
     JOURNAL = "journal"
     CONTAINERD = "containerd"
     KUBELET = "kubelet"
     ETCD = "etcd"
     API_SERVER = "kube-apiserver"
+    POD = "pod"
+    MESSAGE = "message"
+    """The message of an event or of an object's status."""
+
+
+class Topic(StrEnum):
+    """What has failed on a node on which RKE2 runs."""
+
+    MANIFESTS = "manifests"
+    RESTARTS = "restarts"
+    SNAPSHOTS = "snapshots"
 
 
 class Patterns:
@@ -80,14 +91,19 @@ class KnownLines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     essential_pods: Patterns
     pointers: dict[Log, Patterns]
     progress: dict[Log, Patterns]
+    requests: Patterns
+    harmless_in_pods: Patterns
+    vague: Patterns
+    topics: dict[Topic, Patterns]
     causes: dict[str, KnownCause]
+    running_causes: dict[str, KnownCause]
 
 
 @cache
 def load_known_lines() -> KnownLines:
     """Return the content of the data files."""
     document: dict[str, object] = {}
-    for name in ("known_causes.yaml", "line_patterns.yaml"):
+    for name in ("known_causes.yaml", "running_causes.yaml", "line_patterns.yaml"):
         text = Path(__file__).with_name(name).read_bytes()
         document.update(yaml.load(text, FastSafeLoader))  # noqa: S506
     return msgspec.convert(document, KnownLines, dec_hook=lambda _, value: Patterns(value))

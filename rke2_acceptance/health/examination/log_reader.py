@@ -33,7 +33,7 @@ _PATHS: Final = {
     Log.ETCD: "/var/log/pods/kube-system_etcd-*/etcd/*.log",
     Log.API_SERVER: "/var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log",
 }
-POD_LOGS: Final = (Log.ETCD, Log.API_SERVER)
+POD_LOGS: Final = (Log.ETCD, Log.API_SERVER, Log.POD)
 _FILE_HEADER: Final = re.compile(rb"\0modified (\d{1,12})\n")
 _LINE_TIME: Final = re.compile(r'(?:[IWEF]|time="\d{4}-)(\d\d)-?(\d\d)[ T](\d\d:\d\d:\d\d)')
 
@@ -46,12 +46,7 @@ def build_log_requests(cluster: Cluster, node: Node) -> dict[Log, HostCommand]:
     }
     for log, pattern in _PATHS.items():
         if node.role is Role.CONTROL_PLANE or log not in POD_LOGS:
-            # A container has a file for each attempt, and the newest may have only just begun.
-            newest = f'stat -L -c "%Y %n" {pattern} 2>/dev/null | sort -n | tail -n 2'
-            scripts[log] = (
-                f'for path in $({newest} | cut -d " " -f 2); do printf "\\0modified "; '
-                f'stat -L -c %Y "$path"; tail -c {MAX_FILE_BYTES} "$path"; done'
-            )
+            scripts[log] = build_tail_script(pattern)
     return {
         log: HostCommand(
             node.name,
@@ -62,6 +57,16 @@ def build_log_requests(cluster: Cluster, node: Node) -> dict[Log, HostCommand]:
         )
         for log, script in scripts.items()
     }
+
+
+def build_tail_script(pattern: str) -> str:
+    """Return a script that prints the ends of the two newest files that match a trusted pattern."""
+    # A container has a file for each attempt, and the newest may have only just begun.
+    newest = f'stat -L -c "%Y %n" {pattern} 2>/dev/null | sort -n | tail -n 2'
+    return (
+        f'for path in $({newest} | cut -d " " -f 2); do printf "\\0modified "; '
+        f'stat -L -c %Y "$path"; tail -c {MAX_FILE_BYTES} "$path"; done'
+    )
 
 
 def format_log_command(node: Node, log: Log, lines_from_end: int = 0) -> str:
@@ -90,13 +95,13 @@ def parse_log(log: Log, output: bytes) -> list[LogEntry]:
     """Parse the output of a log's command, oldest entry first. Damaged lines are left out."""
     entries: list[LogEntry] = []
     if log is Log.JOURNAL:
-        for line in _split_lines(output, MAX_JOURNAL_BYTES):
+        for line in split_lines(output, MAX_JOURNAL_BYTES):
             with suppress(ParseError):
                 entries += parse_journal(line)
         return entries
     _, *parts = _FILE_HEADER.split(output, maxsplit=2)
     for modified, content in zip(parts[::2], parts[1::2], strict=True):
-        lines = _split_lines(content, MAX_FILE_BYTES)
+        lines = split_lines(content, MAX_FILE_BYTES)
         try:
             entries += parse_pod_log("\n".join(lines) if log in POD_LOGS else "")
         except ParseError:
@@ -104,7 +109,7 @@ def parse_log(log: Log, output: bytes) -> list[LogEntry]:
     return entries
 
 
-def _split_lines(content: bytes, limit: int) -> list[str]:
+def split_lines(content: bytes, limit: int) -> list[str]:
     """Return the complete lines. In one that was cut, a secret might not be recognized."""
     # A file has a run of zero bytes where the host lost its power.
     lines = content[-limit:].replace(b"\0", b"").decode(errors="replace").split("\n")

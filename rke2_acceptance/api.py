@@ -72,7 +72,7 @@ from rke2_acceptance.queries.results import (
     require_known,
     require_success,
 )
-from rke2_acceptance.session.marks import check, gate
+from rke2_acceptance.session.marks import check, gate, phase
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.health.history import CheckHistory, Sample
@@ -244,6 +244,7 @@ __all__ = [
     "make_placeholder_node",
     "or_unknown",
     "parse_stdout",
+    "phase",
     "query",
     "require_executed",
     "require_known",

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import STEPS
+from rke2_acceptance.gates import is_built_in, list_steps
 from rke2_acceptance.inventory.installation import SUITE_DIR
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import GATE_TESTS, get_gate
+from rke2_acceptance.session.state import ADDED_DIRECTORIES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -58,6 +59,11 @@ def relax_strict_settings(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
+    """Add the suite's tests before any other plugin looks at the paths."""
+    add_suite_tests(config)
+
+
+def add_suite_tests(config: pytest.Config) -> None:
     """Add the suite's tests if `-m` or `--gate` selects some and the paths name only others."""
     custom = invocation.list_custom_paths(config)
     if custom:
@@ -107,6 +113,8 @@ def import_gate_test(config: pytest.Config, gate_id: str) -> Callable[..., None]
 
 def collect_gate_file(session: pytest.Session, gate_id: str) -> list[pytest.Item]:
     """Return the tests in the file of a gate that pytest has not collected."""
+    if not is_built_in(gate_id):
+        return []  # Its fixtures may need a conftest.py, so the run advises its command instead.
     path = _find_gate_file(gate_id)
     module = SuiteModule.from_parent(session, path=path, nodeid=os.path.relpath(path, SUITE_DIR))
     return list(session.genitems(module))
@@ -115,7 +123,8 @@ def collect_gate_file(session: pytest.Session, gate_id: str) -> list[pytest.Item
 def _find_gate_file(gate_id: str) -> Path:
     """Return the built-in test file that implements the gate."""
     files = _SUITE_TESTS_DIR.rglob("test_*.py")
-    return next(file for file in files if f'@gate("{gate_id}")' in file.read_text("utf-8"))
+    decorator = re.compile(rf'@gate\(\s*"{re.escape(gate_id)}"')
+    return next(file for file in files if decorator.search(file.read_text("utf-8")))
 
 
 def list_custom_checks(config: pytest.Config, items: list[pytest.Item]) -> list[pytest.Item]:
@@ -137,7 +146,12 @@ def pytest_collection_modifyitems(
 ) -> Generator[None]:
     """Keep custom checks when `-m` selects a phase or health; other markers apply as usual."""
     suite = {item for item in items if item.path.is_relative_to(_SUITE_TESTS_DIR)}
-    if _SUITE_ADDED in config.stash and any(get_gate(item) for item in items if item not in suite):
+    has_other_gates = any(
+        not (gate.is_declared and ADDED_DIRECTORIES in config.stash)
+        for item in items
+        if item not in suite and (gate := get_gate(item))
+    )
+    if _SUITE_ADDED in config.stash and has_other_gates:
         # The paths define gates of their own, which are the ones that were meant.
         items[:] = [item for item in items if item not in suite]
     marks = [
@@ -156,5 +170,5 @@ def pytest_collection_modifyitems(
 def _list_selected_suite_markers(config: pytest.Config) -> list[str]:
     """Return the markers of phases and of health that `-m` selects, leaving out negated ones."""
     selected = re.sub(r"\bnot\s*(\(.*?\)|\s\w+)", "", config.option.markexpr)
-    names = {"health", *(phase.marker for phase in STEPS)}
+    names = {"health", *(phase.marker for phase in list_steps())}
     return [name for name in re.findall(r"\w+", selected) if name in names]

@@ -18,6 +18,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
 
 DECLARED_FIELD: Final = "declared"
+_WATCHED_FIELDS: Final = {
+    "hosts": "its hosts",
+    "after": "its prerequisites",
+    "drill": "whether it is a drill",
+    "attested": "whether it is attested",
+}
 
 
 @lru_cache(maxsize=16)
@@ -59,6 +65,21 @@ def keep_removed_gates(
     phases = (replace(phase, after=()) for phase in logged.phases if phase.name.lower() in missing)
     merged = replace(current, phases=(*current.phases, *phases), gates=(*current.gates, *removed))
     return merged, notes
+
+
+def describe_changed_gates(current: Declarations, logged: Declarations) -> dict[str, str]:
+    """Return by ID a note for each gate that has changed in a way that could hide a failure."""
+    earlier = {gate.id: gate for gate in logged.gates if not gate.removed_on}
+    notes = {}
+    for gate in current.gates:
+        changes = [
+            label
+            for name, label in _WATCHED_FIELDS.items()
+            if getattr(gate, name) != getattr(earlier.get(gate.id, gate), name)
+        ]
+        if changes:
+            notes[gate.id] = f"the declaration of {gate.id} has changed: {', '.join(changes)}"
+    return notes
 
 
 def has_other_claim(gate: gates.Gate, record: GateRecord) -> bool:

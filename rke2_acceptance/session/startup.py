@@ -16,7 +16,11 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from rke2_acceptance.applylog.declarations import DECLARED_FIELD, keep_removed_gates
+from rke2_acceptance.applylog.declarations import (
+    DECLARED_FIELD,
+    describe_changed_gates,
+    keep_removed_gates,
+)
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.gates import GateScope, use_declarations
@@ -60,11 +64,11 @@ def start_run(
         attesting.require_drills_attestable(
             texts, scope if option.authorize else (), run.ledger.read()
         )
-        removals: dict[str, str] = {}
+        changes: dict[str, str] = {}
         if DECLARATIONS in config.stash:
-            removals = _add_declarations(run, config.stash[DECLARATIONS], fields)
+            changes = _add_declarations(run, config.stash[DECLARATIONS], fields)
         _record_start(run, Path(option.htmlpath).name if option.htmlpath else None, fields)
-        for gate_id, note in removals.items():
+        for gate_id, note in changes.items():
             run.write_log(LineKind.DEVIATION, gate=gate_id, deviation=note)
             run.add_note(note)
     except (LedgerError, pytest.UsageError) as error:
@@ -93,7 +97,7 @@ def start_run(
 
 
 def _add_declarations(run: Run, current: Declarations, fields: dict[str, Any]) -> dict[str, str]:
-    """Add the declarations to the fields, and return by ID a note for each newly removed gate."""
+    """Add the declarations to the fields, and return by ID a note for each change to a gate."""
     logged = run.ledger.read().declarations
     if not (current or logged):
         return {}
@@ -103,7 +107,7 @@ def _add_declarations(run: Run, current: Declarations, fields: dict[str, Any]) -
     phases = {gate.phase for gate, _, _ in run.selected if not gate.is_custom}
     removed = map(run.graph.get_gate, run.graph.procedure.removed)
     run.left_out += (gate.id for gate in removed if gate.phase in phases)
-    return removals
+    return removals | describe_changed_gates(current, logged)
 
 
 def _record_start(run: Run, report: str | None, fields: dict[str, Any]) -> None:

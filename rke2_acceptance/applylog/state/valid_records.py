@@ -176,7 +176,8 @@ class ValidRecords:
         self.records[record.key] = record
         self.applied_servers |= parse_name_set(record.facts.get("applied"))
         rules = gates.get_rules(record.gate)
-        if record.node and record.verdict is Verdict.PASS:
+        # A user's gate may run on a machine that has not joined.
+        if record.node and record.verdict is Verdict.PASS and gates.is_built_in(record.gate):
             self.join_seqs.setdefault(record.node, record.seq or 0)
             self.has_workers |= record.gate == rules.worker_join_gate
         if record.gate in rules.attested_plans.values():

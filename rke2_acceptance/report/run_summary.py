@@ -103,11 +103,16 @@ def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     return f"phase{'s' if phases[1:] else ''} {', '.join(phases)}", noun
 
 
+def _list_gate_ids(keys: Iterable[str]) -> list[str]:
+    """Return the IDs in these keys, with that of a per-node gate only once."""
+    return list(dict.fromkeys(key.partition("[")[0] for key in keys))
+
+
 def _list_phases(keys: Iterable[str]) -> list[Step]:
     """Return the phases that the gates with these keys belong to, in the runbook's order."""
     selected = (gates.find_gate(key.partition("[")[0]) for key in keys)
     phases = {gate.phase for gate in selected if gate}
-    return [phase for phase in gates.STEPS if phase in phases]
+    return [phase for phase in gates.list_steps() if phase in phases]
 
 
 def build_run_cards(
@@ -134,7 +139,7 @@ def build_run_cards(
     run = LoggedRun(run_id, [line for line in log.lines if line.run == run_id])
     missed = max(0, selected_count - len(run.not_due) - len({record.key for record in records}))
     if run.not_due and not (records or abort_reason or missed):
-        cards.append(_build_nothing_measured_card(list(run.not_due), log))
+        cards.append(_build_nothing_measured_card(_list_gate_ids(run.not_due), log))
     elif abort_reason or missed or not (records or roll_run):
         has_gates = roll_run or not records or _list_phases(record.key for record in records)
         noun = "gate" if has_gates else "check"
@@ -214,7 +219,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     if warning_count := sum(len(as_list(record.facts.get("remarks"))) for record in records):
         card.headline += f" {format_count(warning_count, 'warning')}."
     if run.not_due:
-        card.headline += f" Not due: {', '.join(run.not_due)}."
+        card.headline += f" Not due: {', '.join(_list_gate_ids(run.not_due))}."
     if phases and run.end and run.end.fields.get("status"):
         # The cause is `--fail-on=warning` or an error that only pytest reports.
         card.status = CardStatus.WARN if warning_count else CardStatus.INCOMPLETE
@@ -228,7 +233,9 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
             f"{_format_due_drills(drills, graph) if drills else not_run} {card.headline}"
         )
         if drills and not (
-            advice.list_open_problems(statuses, log) or advice.get_drill_advice(log)
+            advice.list_open_problems(statuses, log)
+            or advice.get_drill_advice(log)
+            or advice.find_step_to_adopt(log)
         ):
             step = advice.Advice(
                 advice.make_command_formatter(log)(*advice.build_selection_options(graph, drills))

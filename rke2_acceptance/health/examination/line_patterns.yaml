@@ -110,18 +110,20 @@ progress:
 # These lines record a client's request or query, which may be personal data. They are never quoted.
 requests:
   - '\b(get|head|post|put|patch|delete|options|connect) \S+ http/\d|^\S+ - \S+ \[|^\S+ - \[\S+\] - '
-  - '\bclient: [\da-f.:]+|\[client [\da-f.:]+|, request: "|modsecurity: |"[a-z0-9]+ in \S+ (udp|tcp) '
+  - ', client: \S+,|\[client [\da-f.:]+|, request: "|modsecurity: |"[a-z0-9]+ in \S+ (udp|tcp) '
   - '\b(remote|client)[_-]?(addr|address|ip|host|user)"?[=:]|\b(request[_-]?(uri|path|method)|(http_)?user[_-]?agent)"?[=:]'
   - '^(?=.*\bmethod"?[=:])(?=.*\b(uri|url|path)"?[=:])|tls handshake error from'
-  - '^\[?[\da-f]*[.:][\da-f.:]+\]? |\b(get|head|post|put|patch|delete) /\S*"? \d{3}\b'
+  - '^\[?(\d+\.){3}\d+(:\d+)?\]? |\b(get|head|post|put|patch|delete) /\S*"? \d{3}\b'
 
 # Pods that work print these lines too, or print them whenever they are stopped.
 harmless_in_pods:
-  - '^error: no repositories|^error: release: not found|^error: plugin "\S+" exited'
+  - '^(uninstalling|resetting|upgrading) .*(chart|failed.?|failed state)$|^previous helm job was'
+  - '^error: exit status \d+$|^nginx: configuration file \S+ test failed'
+  - '^error: no repo(sitories| named)|^error: release: not found|^error: plugin "\S+" exited'
   - 'neither --kubeconfig nor --master|^flag:? --|(is|has been) deprecated|no files matching import glob'
   - 'context canceled["}]*$|server closed$|use of closed network conn|object has been modified'
-  - '^goroutine \d|^\[signal sig|^created by |^[\w./*()-]+\(.*\)$|^exit status \d+$|^usage:|^traceback '
-  - '^[\w-]+: (true|false|\d+|""|null)$|^--[\w-]+=|\b0 (errors?|failed)\b|nameserver limits'
+  - '^goroutine \d|^\[signal sig|^created by |^\S+\((0x|\{|\.\.\.|\)$)|^exit status \d+$|^usage:|^traceback '
+  - '^[\w-]+: (true|false|\d+|""|null)$|^--[\w-]+=|^info: (environment|arguments): |\b0 (errors?|failed)\b|nameserver limits'
   - 'configuration may be incomplete or incorrect|failed to load kernel module|using iptables proxy'
   - '^calico node failed to start|^terminating$|does not have any active endpoint'
 

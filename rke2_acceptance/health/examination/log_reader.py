@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.journal import LogEntry, parse_journal, parse_pod_log
+from rke2_acceptance.components.nodes.private_files import build_root_request
 from rke2_acceptance.health.examination.known_causes import Log
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -34,6 +35,7 @@ _PATHS: Final = {
     Log.API_SERVER: "/var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log",
 }
 POD_LOGS: Final = (Log.ETCD, Log.API_SERVER, Log.POD)
+_PLAIN_PATH: Final = re.compile(r"/(?!dev/|proc/)[\w./-]{1,200}")
 _FILE_HEADER: Final = re.compile(rb"\0modified (\d{1,12})\n")
 _LINE_TIME: Final = re.compile(r'(?:[IWEF]|time="\d{4}-)(\d\d)-?(\d\d)[ T](\d\d:\d\d:\d\d)')
 
@@ -59,6 +61,14 @@ def build_log_requests(cluster: Cluster, node: Node) -> dict[Log, HostCommand]:
     }
 
 
+def build_moved_log_request(cluster: Cluster, node: Node, path: str) -> HostCommand | None:
+    """Return the command for a log that a setting names, or None if its path is not a plain one."""
+    if not _PLAIN_PATH.fullmatch(path):
+        return None
+    request = build_root_request(cluster, node, build_tail_script(path))
+    return replace(request, secret=True, is_batched=True)
+
+
 def build_tail_script(pattern: str) -> str:
     """Return a script that prints the ends of the two newest files that match a trusted pattern."""
     # A container has a file for each attempt, and the newest may have only just begun.
@@ -69,12 +79,12 @@ def build_tail_script(pattern: str) -> str:
     )
 
 
-def format_log_command(node: Node, log: Log, lines_from_end: int = 0) -> str:
+def format_log_command(node: Node, log: Log, lines_from_end: int = 0, moved_to: str = "") -> str:
     """Return the command with which an operator sees a log, back to beyond a certain line."""
     count = _MIN_SHOWN_LINES + round(lines_from_end, -2) * 2
     if log is Log.JOURNAL:
         return f"sudo journalctl -u {get_rke2_unit_name(node).removesuffix('.service')} -n {count}"
-    command = f"tail -n {count} {_PATHS[log]}"
+    command = f"tail -n {count} {moved_to or _PATHS[log]}"
     # Only root may list the pods' directories, so its shell has to expand the pattern.
     return f"sudo sh -c '{command}'" if log in POD_LOGS else f"sudo {command}"
 

@@ -66,7 +66,7 @@ _OTHER_FAILURE: Final = re.compile(
 )
 _PRIVATE_PART: Final = re.compile(
     r'(?<=Invalid value: )"?(?:\{|map\[)(?:.*[}\]]"?(?=: )|.*)|(?<=error found in )#\d+ byte of .*'
-    r"|(?<=plugin/errors: \d )\S+|(?<=\()map\[.*|(?<=value: )map\[.*"
+    r"|(?<=plugin/errors: \d )\S+|\bmap\[[^\s\]]{1,200}:(?:.*\]|.*)"
     r"|(?<=&Container\{)(?:.*(?=\} start failed)|.*)"
 )
 """Matches an object or Helm values that an error repeats, and the name in a client's DNS query."""
@@ -89,18 +89,21 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
     exits = [index for index, line in enumerate(parsed) if line.is_exit]
     # A script goes on after one of its commands has failed, so only the last exit counts.
     end = exits[-1] if exits else len(parsed) - 1
+    if any(line.level is LogLevel.INFO for line in parsed[end + 1 + EXIT_LINES :]):
+        # The program has worked on after that line, so something else has ended it.
+        end = len(parsed) - 1
     candidates = []
     for index in {line.shape: index for index, line in enumerate(parsed)}.values():
         line = parsed[index]
         is_recent = len(parsed) - index <= _RECENT_LINES
         is_at_exit = has_exited and 0 <= end - index <= (0 if line.is_exit else EXIT_LINES)
         cause = find_cause(line, causes)
-        if cause and (is_recent or is_at_exit or cause.is_logged_once):
+        if cause and (is_recent or is_at_exit):
             strength = Strength.KNOWN_EXIT if is_at_exit else Strength.KNOWN_ERROR
             candidates.append(_rate_known(line, cause, strength))
         elif _is_error(line, is_traced=is_traced):
             strength = Strength.ERROR if is_recent else Strength.HINT
-            is_last = has_exited and index == end
+            is_last = has_exited and index == end and line.level is not LogLevel.WARNING
             candidates.append(Candidate(line, Strength.EXIT if is_last else strength))
     return _choose_best(candidates)
 
@@ -194,7 +197,7 @@ def _parse_pod_lines(lines: Sequence[str]) -> Iterator[Line]:
         if text.rstrip().endswith((":", "=<")) and not text.startswith(("goroutine", "Traceback")):
             following = texts[index + 1 : index + 1 + _MAX_CONTINUATION_LINES]
             rest = list(takewhile(_is_continuation, following))
-            if parsed.is_error or text.startswith("Error"):
+            if parsed.is_error or FAILURE_WORD.search(text.lower()):
                 parsed = replace(parsed, detail=" ".join([parsed.detail, *rest]).strip())
                 next_index = index + 1 + len(rest)
         line = build_line(Log.POD, parsed, len(texts) - index)

@@ -56,7 +56,7 @@ def _build_gate_record(
         title=attempt.gate.title,
         deviation=attempt.gate.deviation,
         found=serialize_findings(
-            format_failure_reason(attempt), None if attempt.gate.is_custom else cluster
+            format_failure_reason(attempt), None if attempt.gate.is_user_code else cluster
         )
         if not verdict.satisfies_dependents
         else {},

@@ -23,7 +23,7 @@ def test_the_token_is_private(host, record):
     """Only root can read the server's token."""
     with host.sudo():
         token = host.file("/var/lib/rancher/rke2/server/token")
-        record("mode", f"{token.mode:o}")
+        record("observed", f"It belongs to {token.user} and has mode {token.mode:o}.")
         assert token.user == "root"
         assert token.mode == 0o600
 

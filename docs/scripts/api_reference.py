@@ -33,6 +33,7 @@ SECTIONS = {
         "Finding Findings Level Urgency Diagnose Fix require_no_findings check_all "
         "combine_findings CheckFailedError InconclusiveError"
     ),
+    "Plain assertions": "explain_failure soft_assertions assert_eventually",
     "Waiting": "Wait WaitPolicy check_eventually",
     "Temporary objects": "Sandbox",
     "Drills": (

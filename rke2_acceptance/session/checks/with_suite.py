@@ -23,13 +23,14 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _SUITE_TESTS_DIR: Final = SUITE_DIR / "tests"
+_SUITE_PACKAGE: Final = "rke2_suite"
 _SUITE_PYPROJECT: Final = SUITE_DIR / "pyproject.toml"
 _SUITE_ADDED: Final[pytest.StashKey[bool]] = pytest.StashKey()
 _STRICT_SETTINGS: Final = ("strict_markers", "strict_xfail", "strict_parametrization_ids")
 
 
 class SuiteModule(pytest.Module):
-    """A file of the suite in a run whose rootdir and import mode are another project's."""
+    """A file of the suite, imported independently of the rootdir and of other `tests` packages."""
 
     def _getobj(self) -> ModuleType:
         """Return the imported module."""
@@ -39,7 +40,10 @@ class SuiteModule(pytest.Module):
 def _import_suite_file(path: Path, config: pytest.Config) -> ModuleType:
     """Import a built-in test module under a private name, with assertion rewriting."""
     # Many of the suite's files share a base name, which pytest's default import mode refuses.
-    name = ".".join(["rke2_suite", *path.relative_to(_SUITE_TESTS_DIR).with_suffix("").parts])
+    name = ".".join([_SUITE_PACKAGE, *path.relative_to(_SUITE_TESTS_DIR).with_suffix("").parts])
+    # Relative imports, such as that of `helpers`, search this package.
+    package = sys.modules.setdefault(_SUITE_PACKAGE, ModuleType(_SUITE_PACKAGE))
+    package.__path__ = [str(_SUITE_TESTS_DIR)]
     rewriter = config.pluginmanager.rewrite_hook
     loader = rewriter if hasattr(rewriter, "exec_module") else None
     spec = importlib.util.spec_from_file_location(name, path, loader=loader)  # type: ignore[arg-type]
@@ -97,10 +101,10 @@ def pytest_sessionstart(session: pytest.Session) -> None:
             config.addinivalue_line("markers", marker)
 
 
-def create_suite_collector(path: Path, parent: pytest.Collector) -> pytest.Module | None:
-    """Return the collector for a file of the suite, or None if pytest's own will do."""
+def create_suite_collector(path: Path, parent: pytest.Collector) -> pytest.Module:
+    """Return the collector for a file of the suite."""
     if parent.config.inipath == _SUITE_PYPROJECT:
-        return None
+        return SuiteModule.from_parent(parent, path=path)
     return SuiteModule.from_parent(parent, path=path, nodeid=os.path.relpath(path, SUITE_DIR))
 
 

@@ -95,7 +95,7 @@ FIXTURE = "@pytest.fixture\ndef own({}): pass\n" + GATE.format("own")
 UNUSABLE = {
     "cannot be imported": "import no_such_module\n" + GATE.format(""),
     "did not collect": "pytest.importorskip('no_such_module')\n" + GATE.format(""),
-    "is not a gate of this cluster": "test = gate('C.9')(lambda: None)",
+    "is not a gate of this cluster": "def test(): pass\ngate('C.9')(test)",
     "is parametrized": "@pytest.mark.parametrize('n', [1, 2])\n" + GATE.format("n"),
     "is marked xfail": "@pytest.mark.xfail\n" + GATE.format(""),
     "did you mean 'drill'": "@pytest.mark.dril\n" + GATE.format(""),

@@ -140,9 +140,9 @@ exceptions:
 # Faults that do not break a running cluster.
 not_breaking:
   - reason: >-
-      This only adds evidence for the examination of a node that has failed for another reason.
+      This only adds evidence for the examination of what has failed for another reason.
       selftests/health/examination covers these.
-    faults: [unit-logs, port-closed]
+    faults: [unit-logs, pod-log, port-closed]
   - reason: >-
       It needs a cluster that Rancher manages, which the default lab is not.
       selftests/discovery/test_rancher.py covers these.

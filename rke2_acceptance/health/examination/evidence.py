@@ -219,7 +219,7 @@ def _query_logs(ctx: Context, node: Node) -> Query[tuple[dict[Log, Result | None
     """Return the ends of the node's logs, and the paths of those that its settings have moved."""
     startup = yield or_unknown(ctx.query(Startup).settings.subquery(node))
     settings = startup.values if isinstance(startup, StartupSettings) else {}
-    path = get_component_flags(settings, "kubelet-arg").get("log-file")
+    path = reveal_value(get_component_flags(settings, "kubelet-arg").get("log-file", ""))
     moved = {Log.KUBELET: path} if path else {}
     results = yield build_log_requests(ctx.cluster, node) | {
         log: build_moved_log_request(ctx.cluster, node, moved[log]) for log in moved

@@ -2,6 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.restore import RESTORE_ID
 from rke2_acceptance.applylog.state.gate_status import compute_done_progress, list_gate_statuses
 from rke2_acceptance.components.nodes.pins import format_pin_line
 from rke2_acceptance.gates import Phase
@@ -60,6 +62,16 @@ def test_an_outage_from_before_the_adoption_settles_nothing():
     story = adopt_outages().decide("C.6", **MEMBER_STOPPED)
     story.decide("F6-2R", Verdict.ATTESTED, adopted={"stopped": "unit"})
     assert get_outage_row(story).state == "unmet"
+
+
+@pytest.mark.parametrize("is_gated", [True, False])
+def test_a_restore_does_not_reopen_what_was_adopted_as_not_done(is_gated):
+    story = LogBuilder().bind(workers=3, members={"rke-cp01": "old"})
+    story.decide("C.1").decide("F6-1R", Verdict.DEFERRED, adopted={"result": "not done"})
+    if is_gated:
+        story.add(LineKind.STEP, **{RESTORE_ID: "a-restore"})
+    story.bind(members={"rke-cp01": "new"})
+    assert list(story.log.current.records) == ["F6-1R"]
 
 
 def test_only_a_version_is_offered_as_a_line_of_the_inventory():

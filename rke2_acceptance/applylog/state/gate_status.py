@@ -307,6 +307,10 @@ class StatusEvaluator:
             return f"due now, the cluster exists: {COMMAND.gates} --gate={gate.id}"
         if verdict is Verdict.DEFERRED:
             return self._rules.explain_deferral_ended(gate, partial(self._get_later_facts, record))
+        return self._explain_other_plan(gate, verdict)
+
+    def _explain_other_plan(self, gate: Gate, verdict: Verdict) -> str | None:
+        """Return a reason if the gate attests another plan than the one that was checked last."""
         plan_gate = self._rules.attested_plans.get(gate.id, "")
         attested_plan, checked_plan = (
             self._current.plan_digests.get(gate_id, "") for gate_id in (gate.id, plan_gate)

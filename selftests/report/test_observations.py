@@ -36,7 +36,23 @@ def test_a_pass_without_facts_names_only_the_hosts_that_responded(make_record):
 
     observed = list_observed(make_record("B.1", facts={}, evidence=evidence))
 
-    assert observed == ["as expected, in 1 response from server-1", "server-1: ok"]
+    assert observed == ["On server-1, `ask` exited 0 with the output `ok`."]
+
+
+def test_a_recorded_sentence_replaces_the_facts_but_not_the_limits_of_the_pass(make_record):
+    facts = {"observed": "It ran.", "pods": {"a": 1}, "remarks": ["slow"], "not exercised": ["DNS"]}
+
+    observed = list_observed(make_record("C.6", facts=facts))
+
+    assert observed == ["warning: slow", "It ran.", "The drill did not exercise DNS."]
+
+
+def test_facts_with_a_known_name_and_another_shape_are_shown_as_recorded(make_record):
+    facts = {"observed": [1, "a"], "versions": 2, "snapshot": {"name": "a"}}
+
+    observed = list_observed(make_record("C.1", facts=facts))
+
+    assert observed == ["observed: 1, a", "versions: 2", "snapshot: name: a"]
 
 
 def test_a_shortened_quotation_is_still_escaped_code():

@@ -23,7 +23,7 @@ release to release. **Every other module is internal** and may change; see
 """
 SECTIONS = {
     "Declaring gates and checks": (
-        "gate Gate GateScope Phase check Context HealthContext Check Measurement Cluster Node"
+        "gate phase Gate GateScope Phase check Context HealthContext Check Measurement Cluster Node"
     ),
     "Querying a cluster": (
         "Observer query Query HostCommand CommandResult require_executed require_success "

@@ -42,7 +42,7 @@ _ATTEMPT_SECONDS: Final = 120
 """The errors of one attempt to save a snapshot or to apply manifests begin within this time."""
 
 _TRACE: Final = re.compile(r"\++ ")
-_CLOSED_QUOTES: Final = re.compile(r"(?:[^'\\]++|\\.|'[^']*+')*+", re.DOTALL)
+_CLOSED_QUOTES: Final = re.compile(r"(?>[^'\\]++|\\.|'[^']*+')*+", re.DOTALL)
 _LEVEL_PREFIX: Final = re.compile(
     r"(?:\d{4}[-/][\d/:.,TZ +-]{8,32}\s|nginx: )?"
     r"(?:\[(?P<bracketed>[A-Za-z]+)\](?:\[\d+\] \S+ \d+:| \d+#\d+:)?|(?P<bare>[A-Z]+))\s+"

@@ -9,7 +9,7 @@ running_causes:
   # Registries
 
   registry-http:
-    match: ['(pull|pulling|unpack) image.*http response to https client']
+    match: ['(pull|pulling|unpack) image.*(http response to https client|does not look like a tls handshake)']
     meaning: the registry speaks plain HTTP, and containerd expects HTTPS
     repair: In registries.yaml on each node, add a mirror with the registry's exact name and port whose endpoint begins with http://, or give the registry TLS. Then restart RKE2 on those nodes, one at a time.
     source: rancher/rke2-docs:docs/install/private_registry.md

@@ -103,6 +103,12 @@ def test_an_error_after_which_the_pod_worked_on_is_only_a_hint(has_exited):
     assert (line.cause, line.strength) == (None, Strength.HINT)
 
 
+def test_a_registry_that_answers_without_tls_is_not_called_unreachable():
+    error = "failed to do request: tls: first record does not look like a TLS handshake"
+    (line,) = reduce_messages([f'Failed to pull image "a": {error}'])
+    assert line.cause is CAUSES["registry-http"]
+
+
 def test_a_helm_jobs_progress_is_no_error():
     message = ["Uninstalling failed helm chart", "Installing helm chart"]
     assert reduce_pod_log(message, has_exited=True) == []

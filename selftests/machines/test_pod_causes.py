@@ -8,7 +8,8 @@ from machines.faults import FAULTS_OF_BOTH_MODES
 from machines.guest import components
 from machines.guest.config import Config
 from machines.pods.cards import parse_first_card
-from machines.pods.causes import EXPECTED_CARDS, QUICK_FAULTS
+from machines.pods.causes import QUICK_FAULTS
+from machines.pods.expected_cards import EXPECTED_CARDS
 from machines.pods.faults import POD_FAULTS
 from machines.pods.stages import POD_SELECTIONS
 from machines.stages import resolve_selection

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 _MAX_QUOTES: Final = 3
 _MAX_NAMES: Final = 3
 _MAX_OBJECTS: Final = 2
+_ENDING_LENGTH: Final = 100
 
 
 def link_to_causes(
@@ -114,6 +115,11 @@ def _prefer_objects(explanations: Sequence[Explanation]) -> list[Explanation]:
     return [row for row in explanations if row.is_conclusive or f"node {row.node}" not in explained]
 
 
+def _get_ending(quote: str) -> str:
+    """Return the end of a quoted error, which an event and a status have in common."""
+    return quote.partition(": ")[2][-_ENDING_LENGTH:]
+
+
 def add_explanations(
     rows: dict[str, list[str]], explanations: Iterable[Explanation], subject: str | None
 ) -> dict[str, list[str]]:
@@ -140,10 +146,11 @@ def add_explanations(
             for line, nodes in nodes_by_line.items()
         ]
 
-    observed = " ".join(rows.get("observed", ()))
+    # The console may leave out any later row.
+    observed = " ".join(rows.get("observed", [])[:2])
 
     def list_new_quotes(row: Explanation) -> list[str]:
-        new = [line for line in row.logged if line.partition(": ")[2] not in observed]
+        new = [line for line in row.logged if _get_ending(line) not in observed]
         return list(new if row.chain else row.logged)[:quotes_per_node]
 
     # What was logged and examined about an object already names it.

@@ -59,7 +59,7 @@ def examine_node(reader: ObjectReader, name: str) -> Step | None:
     if _lacks_network(node):
         if not node.pod_cidrs:
             _quote_events(reader, name, step, _ADDRESS_REASONS)
-        agents = match_pods(reader, CNI_AGENT, name)
+        agents = _list_cni_agents(reader, name)
         if not agents:
             step.has_failed = True
             step.notes.append(f"{name} has no pod of a CNI that RKE2 bundles")
@@ -70,6 +70,11 @@ def examine_node(reader: ObjectReader, name: str) -> Step | None:
         step.has_failed = True
         _quote_events(reader, name, step, _PRESSURE_REASONS)
     return step
+
+
+def _list_cni_agents(reader: ObjectReader, node: str) -> list[PodSummary]:
+    """Return the CNI's pods on a node, without its installer, whose name ends in the same way."""
+    return [pod for pod in match_pods(reader, CNI_AGENT, node) if pod.owner == "DaemonSet"]
 
 
 def _lacks_network(node: RegisteredNode) -> bool:
@@ -93,7 +98,7 @@ def _quote_events(reader: ObjectReader, name: str, step: Step, reasons: frozense
 def examine_network(reader: ObjectReader, node: str) -> Step:
     """Lead to the node's broken network pods, or else to whatever should have created them."""
     step = Step("", has_failed=False)
-    agents = [pod for pod in match_pods(reader, CNI_AGENT, node) if pod.owner == "DaemonSet"]
+    agents = _list_cni_agents(reader, node)
     for pods in (agents, match_pods(reader, MULTUS, node), match_pods(reader, KUBE_PROXY, node)):
         step.leads += lead_to_pods(reader, pods)
     if agents:

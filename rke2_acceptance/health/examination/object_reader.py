@@ -7,6 +7,7 @@ Neither a log nor a list of events is stored as evidence.
 from __future__ import annotations
 
 import re
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cached_property
@@ -19,18 +20,20 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.events import Event
-from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, get_pods
+from rke2_acceptance.queries.kube.lists import get_objects, get_pods
 from rke2_acceptance.queries.kube.model import decode, decode_page
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse, KubeGet
 from rke2_acceptance.queries.results import ParseError, require_success
 from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.kube.model import ObjectT, Reference
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.kube.pod_model import ContainerStatus
     from rke2_acceptance.queries.kube.pods import PodSummary
     from rke2_acceptance.queries.requests import Request, Result
@@ -101,12 +104,14 @@ class ObjectReader:
 
     ctx: Context
     usage: Usage = field(default_factory=Usage)
+    _failed_lists: set[type] = field(default_factory=set)
     _unreachable_kubelets: set[str] = field(default_factory=set)
 
     @cached_property
     def pods(self) -> dict[str, PodSummary]:
         """Return all pods, by `namespace/name`."""
-        return {str(pod): pod for pod in get_pods(self.ctx)}
+        with self._list_once(PodObject):
+            return {str(pod): pod for pod in get_pods(self.ctx)}
 
     @cached_property
     def pods_by_workload(self) -> dict[str, list[PodSummary]]:
@@ -126,11 +131,24 @@ class ObjectReader:
     @cached_property
     def nodes(self) -> dict[str, RegisteredNode]:
         """Return the Node objects by name."""
-        return get_nodes(self.ctx)
+        return {node.name: node for node in self.list_objects(RegisteredNode)}
 
     def list_objects(self, *kinds: type[ObjectT]) -> list[ObjectT]:
         """Return all objects of these kinds, or raise `InconclusiveError`."""
-        return [item for kind in kinds for item in get_objects(self.ctx, kind)]
+        items: list[ObjectT] = []
+        for kind in kinds:
+            with self._list_once(kind):
+                items += get_objects(self.ctx, kind)
+        return items
+
+    @contextmanager
+    def _list_once(self, kind: type) -> Iterator[None]:
+        """Refuse a list that has already failed, because its later pages would time out again."""
+        if kind in self._failed_lists:
+            raise InconclusiveError("the list could not be read")
+        self._failed_lists.add(kind)
+        yield
+        self._failed_lists.remove(kind)
 
     def find_object(self, name: str, *kinds: type[ObjectT]) -> ObjectT | None:
         """Return the object with this `namespace/name`, if one of these kinds has it."""

@@ -78,8 +78,7 @@ def _examine_controller(
     """Add why a Deployment, StatefulSet or DaemonSet does not create its pods, if it does not."""
     step.label = controller.kind_and_name
     if failure := controller.status.find("ReplicaFailure", "True"):
-        command = controller.metadata.kubectl("describe", controller.kind_name.lower())
-        step.add_messages("status", [failure.message], command)
+        step.add_messages("status", [failure.message], _format_conditions_command(controller))
     elif len(pods) < controller.desired:
         _quote_warnings(reader, controller, step)
     elif isinstance(controller, DaemonSet) and not controller.desired:
@@ -87,6 +86,13 @@ def _examine_controller(
     step.has_failed = bool(step.quotes or step.suspect)
     if not (pods or step.has_failed) and controller.desired:
         step.leads.append(Subject(Kind.COMPONENT, "kube-controller-manager"))
+
+
+def _format_conditions_command(item: Object) -> str:
+    """Return the command that shows an object's conditions, whose messages `describe` omits."""
+    return item.metadata.kubectl(
+        "get", "-o", "jsonpath={.status.conditions}", item.kind_name.lower()
+    )
 
 
 def _quote_warnings(reader: ObjectReader, item: Object, step: Step) -> None:
@@ -113,7 +119,7 @@ def _examine_job(reader: ObjectReader, job: Job, pods: list[PodSummary], step: S
         return
     _quote_warnings(reader, job, step)
     if failure := job.status.find("Failed", "True"):
-        step.add_messages("status", [failure.message], job.metadata.kubectl("describe", "job"))
+        step.add_messages("status", [failure.message], _format_conditions_command(job))
         step.notes.append(f"the pods of {step.label} are gone, and so are their logs")
         step.fix = ("Read the pod's log in your log collector, or while the Job next runs.",)
 

@@ -439,15 +439,14 @@ def test_a_permanent_taint_is_named_although_the_scheduler_omits_it(run_health):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("command", ["run d", "maintenance before restart"])
+@pytest.mark.parametrize("command", ["run D2.coredns", "maintenance before restart"])
 def test_gates_and_rolls_give_the_same_explanation(tmp_path, command):
-    faults = [row for change in crash("k8s-app=cilium") for row in change["faults"]]
+    faults = [row for change in crash(DNS) for row in change["faults"]]
     scenario = tmp_path / "scenario.yaml"
-    scenario.write_text(json.dumps({"name": "test", "faults": faults}))
-    reports = pass_all_before(tmp_path / "reports", Phase.D)
+    scenario.write_text(json.dumps({"name": "test", "phase": "g", "faults": faults}))
+    reports = pass_all_before(tmp_path / "reports", Phase.D2)
     options = ["--lab", f"--scenario={scenario}", f"--reports={reports}"]
     text = suite(*command.split(), *options, is_command=True).text
-    print(text)
     text = " ".join(text.split())
-    assert f"(cilium-agent): {ERROR}" in text
-    assert "roll back the workload" not in text
+    assert f"(coredns): {ERROR}" in text
+    assert "Corefile" not in text

@@ -34,8 +34,11 @@ def test_a_pass_without_facts_names_only_the_hosts_that_responded(make_record):
         {"host": "server-2", "command": "ask", "unanswered": "timed out"},
     ]
 
-    observed = list_observed(make_record("B.1", facts={}, evidence=evidence))
+    record = make_record("B.1", facts={}, evidence=evidence)
 
+    observed = list_observed(replace(record, stop="it fails"))
+    assert observed == ["The check found no problem in 1 response from server-1."]
+    observed = list_observed(replace(record, stop=""))
     assert observed == ["On server-1, `ask` exited 0 with the output `ok`."]
 
 

@@ -60,6 +60,8 @@ def _describe_fact(name: str, value: Any) -> Iterator[str]:
             yield f"The API servers' record of requests covers {_group_by_value(value)}."
         case "snapshot", {"name": snapshot, "node": node, "created": created, "sha256": digest}:
             yield f"The snapshot {snapshot} on {node} is from {created}. Its SHA-256 is {digest}."
+        case "confirmed", str():
+            yield f"The check confirmed that {value}."
         case "copy", str():
             yield f"The copy is {value}."
         case _:

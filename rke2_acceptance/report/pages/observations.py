@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.applylog.describe import Attestation, format_result_status, format_value
-from rke2_acceptance.inventory.text import join_abbreviated, shorten
+from rke2_acceptance.gates import find_gate
+from rke2_acceptance.inventory.text import format_count, join_abbreviated, shorten
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report.findings import get_record_findings, unique_nonempty
@@ -68,17 +69,19 @@ def _get_sentences(record: GateRecord) -> list[str]:
 
 
 def _describe_responses(record: GateRecord) -> list[str]:
-    """Quote a few requests with their responses, or else say which hosts responded."""
+    """Say which hosts responded. For a user's test, quote its requests and their results."""
     _, entries, _ = partition_evidence(record)
     responses = [entry for entry in entries if not entry.get("unanswered")]
     if not responses:
-        return ["The test passed, and recorded no response from the cluster."]
-    if len(responses) <= _MAX_LINES:
+        return ["The check passed, and recorded no response from the cluster."]
+    # A custom check has no STOP clause. The long commands of built-in gates would say little.
+    gate = find_gate(record.gate)
+    if not record.stop or (gate and gate.is_user_code):
         return [_describe_response(entry) for entry in responses]
-    hosts = unique_nonempty(str(entry.get("host")) for entry in responses)
+    hosts = join_abbreviated(unique_nonempty(str(entry.get("host")) for entry in responses))
+    problem = "no other problem" if record.facts.get("remarks") else "no problem"
     return [
-        f"The test passed on {len(responses)} responses from {join_abbreviated(hosts)}.",
-        _describe_response(responses[-1]),
+        f"The check found {problem} in {format_count(len(responses), 'response')} from {hosts}."
     ]
 
 

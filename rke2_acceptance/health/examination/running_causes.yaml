@@ -115,8 +115,8 @@ running_causes:
     repair: During an upgrade, finish upgrading all servers, and the job then succeeds. Otherwise choose a version of the chart that supports this Kubernetes.
     source: helm/helm:pkg/action/action.go
   helm-values:
-    match: ['failed to parse /config/', 'values don''t meet the spec', 'yaml parse error on', '^error: (?!.*\bcrds?\b).*(execution error at|template: \S+/templates/)', '^error: (installation|upgrade) failed: .*(cannot unmarshal|error validating data)']
-    meaning: the chart's values are not valid YAML, or do not fit this version of the chart
+    match: ['failed to parse /config/', 'values don''t meet the spec', 'yaml parse error on', '^error: (?!.*\bcrds?\b).*(execution error at|template: \S+/templates/)', '^error: (installation|upgrade) failed: .*(cannot unmarshal|error validating data| is invalid: (?!.*field is immutable))']
+    meaning: the chart's values are invalid, or do not fit this version of the chart
     repair: 'Correct `valuesContent` in the HelmChartConfig or the HelmChart, at its source: the file in server/manifests on every server, or the cluster''s settings in Rancher. The job then runs again. Do not delete the HelmChart, which would uninstall the release.'
     source: helm/helm:pkg/cli/values/options.go
   helm-immutable-field:

@@ -109,6 +109,11 @@ def test_a_registry_that_answers_without_tls_is_not_called_unreachable():
     assert line.cause is CAUSES["registry-http"]
 
 
+def test_an_object_that_the_api_refuses_points_to_the_charts_values():
+    error = 'Error: UPGRADE FAILED: Service "a" is invalid: spec.clusterIPs[0]: Invalid value: "b"'
+    assert reduce_pod_log([error], has_exited=True)[0].cause is CAUSES["helm-values"]
+
+
 def test_a_helm_jobs_progress_is_no_error():
     message = ["Uninstalling failed helm chart", "Installing helm chart"]
     assert reduce_pod_log(message, has_exited=True) == []

@@ -19,7 +19,8 @@ from rke2_acceptance.gates.sources import (
     list_gate_directories,
     read_declarations,
 )
-from rke2_acceptance.inventory.run_kinds import list_selected_kinds
+from rke2_acceptance.inventory.installation import ROLL_TESTS
+from rke2_acceptance.inventory.run_kinds import find_kind_of_path, list_selected_kinds
 from rke2_acceptance.inventory.text import suggest_names
 from rke2_acceptance.procedure.declarations import DeclarationError, Declarations
 from rke2_acceptance.session import target
@@ -174,6 +175,9 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if collection_path in list_gate_directories(config.stash.get(CLUSTER, None)):
         return True
     if collection_path.suffix != ".py" or not collection_path.is_relative_to(TESTS_DIR):
+        return None
+    if find_kind_of_path(collection_path) or collection_path.is_relative_to(ROLL_TESTS):
+        # Restores and rolls have a decorator of the same name, with IDs of their own.
         return None
     text = collection_path.read_text("utf-8", "replace")
     gate_ids = re.findall(r"""@gate\(\s*["']([^"']+)""", text)

@@ -88,3 +88,17 @@ def test_a_report_is_named_after_its_selection(path, options, expected):
         invocation_params=SimpleNamespace(dir=ROOT),
     )
     assert name_selection(config) == expected
+
+
+@pytest.mark.thorough
+def test_exitfirst_counts_a_gate_for_each_node_once(tmp_path):
+    pass_all_before(tmp_path, Phase.C)
+    scenario = tmp_path / "scenario.yaml"
+    scenario.write_text(
+        "name: no ping\nexpect: {B.4: UNKNOWN}\nreplies:\n"
+        "- {host: wetopi-ops01, command: ping, rc: 127, stderr: 'ping: not found'}\n"
+    )
+    options = [f"--reports={tmp_path}", f"--scenario={scenario}"]
+    result = suite("--lab", *options, "--gate=B.4,C.3", "-x")
+    assert result.status == 1, result.text
+    assert "1 gate not reached" in result.text

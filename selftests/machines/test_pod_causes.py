@@ -79,3 +79,8 @@ def test_each_component_gets_only_its_own_extra_flags():
     )
     assert config.list_extra_flags("kubelet") == ["--v=2"]
     assert components.build_server_pods(config)[1].argv[-1] == "--insecure-port=0"
+
+
+def test_the_card_of_a_gate_may_have_its_command_below_the_host():
+    card = parse_first_card("STOP  C.6  no Lease\n  diagnose  on rke-cp01:\n            uptime\n")
+    assert card.list_diagnose_commands() == [("rke-cp01", "uptime")]

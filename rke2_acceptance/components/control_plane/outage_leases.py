@@ -13,7 +13,7 @@ from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Level, split_into_findings
+from rke2_acceptance.queries.findings import Finding, Findings, Level, split_into_findings
 from rke2_acceptance.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
 from rke2_acceptance.transport.adaptation import DATA_DIR
 
@@ -76,9 +76,6 @@ def _build_finding(cluster: Cluster, stopped: Node, silent: Sequence[str]) -> Fi
         f"while {stopped.name} was stopped",
         where=", ".join(silent[:MAX_NAMED_NODES]),
         expected=f"expected a renewal within {format_timeout(cluster.limits.outage_lease)}",
-        details=[
-            f"a node that reaches the API only through {stopped.name} becomes NotReady without it",
-            f"each node must reach every API server on ports {ports}",
-        ],
-        hint=adapt_advice(cluster, Diagnose(f"on {silent[0]}: {command}")),
+        details=[f"the other servers may be unreachable from there on ports {ports}"],
+        diagnose=[adapt_advice(cluster, f"on {silent[0]}: {command}")],
     )

@@ -245,7 +245,7 @@ def _use_claims_of_selected_tests(session: pytest.Session) -> None:
     if declarations is None:
         declarations = read_declarations(target.load_cluster(config))
     claims = dict(declarations.claims)
-    for item in session.items:
+    for item in filter(get_gate, session.items):
         if (marker := item.get_closest_marker("gate")) and gates.is_built_in(marker.args[0]):
             claims[marker.args[0]] = str(marker.kwargs.get("claim", ""))
     _use(config, replace(declarations, claims=gates.list_edited_claims(claims)))

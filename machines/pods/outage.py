@@ -25,6 +25,8 @@ _VIP_HOLDER: Final = topology.CONTROL_PLANES[0]
 _SERVER: Final = topology.CONTROL_PLANES[2]
 _AGENT: Final = topology.WORKERS[1]
 _TIMEOUT_SECONDS: Final = 400.0
+# All six nodes share the host's CPUs, so a server that starts delays the other servers' answers.
+_LIMITS: Final = {"outage_watch": inventory.LIMITS["outage_watch"], "sampler_request": 5}
 _EXPECTED_CARD: Final = ExpectedCard(
     "run",
     (_AGENT.name,),
@@ -69,7 +71,7 @@ def _run_drill(directory: Path, target: Machine, *, status: int) -> str:
     lab.wait_until_healthy(_TIMEOUT_SECONDS)
     document = yaml.safe_load(lab.get_inventory_path().read_text())
     document["outage_target"] = target.name
-    document["limits"]["outage_watch"] = inventory.LIMITS["outage_watch"]
+    document["limits"] |= _LIMITS
     path = lab.get_inventory_path().with_name("inventory-outage.yaml")
     dirs.write_private_file(path, yaml.safe_dump(document))
     workstation = Workstation(dirs.make_private_dir(directory), path)

@@ -58,7 +58,7 @@ def run_health(cluster: Cluster, directory: Path) -> list[list[Result]]:
     """Run and explain all health checks, and return the results of each round of requests."""
     client = RemoteClient(cluster, BastionTransport(cluster))
     send = client._send_in_parallel
-    rounds = []
+    rounds: list[list[Result]] = []
 
     def record(requests: Sequence[Request], **options: bool) -> list[tuple[Request, Result]]:
         pairs = list(send(requests, **options))

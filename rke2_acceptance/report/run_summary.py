@@ -229,9 +229,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
         not_run = f"{format_count(len(skipped), 'drill')} not run without --authorize=NAME."
         card.status = CardStatus.UNAUTHORIZED
         card.gate_names = ", ".join(skipped)
-        card.headline = (
-            f"{_format_due_drills(drills, graph) if drills else not_run} {card.headline}"
-        )
+        card.headline = f"{_format_due_drills(drills, log) if drills else not_run} {card.headline}"
         if drills and not (
             advice.list_open_problems(statuses, log)
             or advice.get_drill_advice(log)
@@ -305,10 +303,12 @@ def _covers_entire_phases(keys: set[str], graph: TaskGraph) -> bool:
     )
 
 
-def _format_due_drills(drills: Sequence[gates.Gate], graph: TaskGraph) -> str:
+def _format_due_drills(drills: Sequence[gates.Gate], log: LogState) -> str:
     """Return a sentence such as `2 drills are still due before F6.`."""
-    phase = graph.find_blocked_step(drills[0])
-    deadline = f" before {phase.value}" if phase else ""
+    phase = log.build_graph().find_blocked_step(drills[0])
+    deadline = ""
+    if phase and not log.rules.is_past(phase, has_workers=log.current.has_workers):
+        deadline = f" before {phase.value}"
     verb = "are" if drills[1:] else "is"
     return f"{format_count(len(drills), 'drill')} {verb} still due{deadline}."
 

@@ -37,17 +37,27 @@ QUICK_FAULTS: Final = (
     "kubelet-bad-flag",
 )
 """The faults that CI has time for."""
+QUICK_CHECKS: Final = ("H16", "H17", "H19", "H30", "H31")
+"""The checks of nodes and workloads, which take a fraction of the time of a whole health run."""
 
 
-def verify_causes(directory: Path, step: Step, names: Collection[str] = EXPECTED_CARDS) -> None:
-    """Inject, verify and undo each named fault. Stop if the lab does not recover from one."""
+def verify_causes(
+    directory: Path,
+    step: Step,
+    names: Collection[str] = EXPECTED_CARDS,
+    checks: Collection[str] = (),
+) -> None:
+    """Inject, verify and undo each named fault. Stop if the lab does not recover from one.
+
+    If `checks` are given, health runs only those under the faults of workloads.
+    """
     for fault in faults.POD_FAULTS:
         if fault.name not in names:
             continue
         with step(f"real pods: the first card explains {fault.name}"):
             fault.activate()
             output_dir = dirs.make_private_dir(directory / fault.name)
-            console = _run_suite(fault.name, output_dir)
+            console = _run_suite(fault.name, output_dir, checks)
             require_first_card(console, EXPECTED_CARDS[fault.name], output_dir)
         has_recovered = False
         with step(f"real pods: the lab recovers from {fault.name}"):
@@ -58,14 +68,16 @@ def verify_causes(directory: Path, step: Step, names: Collection[str] = EXPECTED
             return
 
 
-def _run_suite(fault_name: str, directory: Path) -> str:
+def _run_suite(fault_name: str, directory: Path, checks: Collection[str]) -> str:
     """Run the command that must find the fault, and return its output if it exits 1."""
+    arguments = [EXPECTED_CARDS[fault_name].command]
     limits = {}
     if fault_name in WORKLOAD_CARDS:
+        arguments += checks
         limits["transition"] = _GRACE_PERIOD_SECONDS
         time.sleep(_GRACE_PERIOD_SECONDS)
     workstation = Workstation(directory, health.write_health_inventory(limits))
-    argv = workstation.build_suite_command(EXPECTED_CARDS[fault_name].command)
+    argv = workstation.build_suite_command(*arguments)
     with workstation.start("console", argv) as process:
         return process.require_exit(1, _TIMEOUT_SECONDS)
 

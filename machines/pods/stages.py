@@ -36,7 +36,7 @@ def _verify_basics(directory: Path, step: Step) -> None:
     with step("real pods: health is green"):
         require_health_passes(directory / "health")
     network.verify_healthy(directory, step)
-    causes.verify_causes(directory, step, causes.QUICK_FAULTS)
+    causes.verify_causes(directory, step, causes.QUICK_FAULTS, causes.QUICK_CHECKS)
 
 
 POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {

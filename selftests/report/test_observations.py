@@ -1,12 +1,16 @@
 """What a gate's row says that it expected and observed."""
 
 from dataclasses import replace
+from datetime import UTC, datetime
 
+from rke2_acceptance.gates import get_gate
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report.pages.observations import list_expected, list_observed
 from rke2_acceptance.report.pages.templating import format_paragraphs
-from rke2_acceptance.session.records import serialize_findings
+from rke2_acceptance.session.outcomes import GateAttempt
+from rke2_acceptance.session.records import _build_gate_record, serialize_findings
+from selftests.components.world import healthy
 
 
 def test_a_failure_shows_both_values(make_record):
@@ -63,3 +67,12 @@ def test_a_shortened_quotation_is_still_escaped_code():
 
     assert paragraph.startswith("<p>it printed <code>&lt;b&gt;long")
     assert paragraph.endswith("…</code></p>")
+
+
+def test_a_gate_that_did_not_pass_does_not_log_the_sentence_of_a_pass(tmp_path):
+    facts = {"observed": "Every pod has its endpoint.", "covered": ["server-1"]}
+    unfinished = GateAttempt(get_gate("E.6"), None, "E.6", datetime.now(UTC), facts=facts)
+
+    record = _build_gate_record(unfinished, healthy().cluster, None, tmp_path)
+
+    assert record.facts == {"covered": ["server-1"]}

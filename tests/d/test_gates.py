@@ -92,7 +92,7 @@ def test_a_worker_is_registered_under_its_own_name(
         lambda: check_no_crash_loop(units.rke2, node, wait),
     )
     require_no_findings(findings)
-    record("observed", describe_unit(units.rke2(node), node))
+    record("observed", [f"{node.name} is registered.", describe_unit(units.rke2(node), node)])
 
 
 @gate("D.2", claim="exactly the inventory's workers carry the worker label")

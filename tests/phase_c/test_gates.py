@@ -167,5 +167,5 @@ def test_no_platform_workload_runs_on_a_control_plane(
     record(
         "observed",
         f"Of {format_count(len(pod_list.pods), 'pod')} in the cluster, none is a workload that "
-        f"runs on {servers}.",
+        f"runs on a server ({servers}).",
     )

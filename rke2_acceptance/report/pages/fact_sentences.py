@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 def describe_coverage(facts: Mapping[str, Any]) -> Iterator[str]:
     """Yield sentences about what a passed gate did and did not cover."""
+    if evicted := list_or_empty(facts.get("evicted")):
+        yield f"The drain evicted {join_abbreviated(list(map(str, evicted)))}."
     if renewed := facts.get("Leases renewed"):
         yield f"Leases were renewed {renewed}."
     if phrases := list_or_empty(facts.get("not exercised")):
@@ -46,7 +48,7 @@ def describe_facts(facts: Mapping[str, Any]) -> Iterator[str]:
 def _describe_fact(name: str, value: Any) -> Iterator[str]:
     """Yield the sentences for one fact, unless `describe_coverage` does."""
     match name, value:
-        case ("Leases renewed", _) | ("not exercised", list()) | ("left_out", dict()):
+        case ("Leases renewed", _) | ("not exercised" | "evicted", [_, *_]) | ("left_out", dict()):
             pass
         case _, dict() if not value:
             pass

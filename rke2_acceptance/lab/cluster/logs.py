@@ -63,8 +63,7 @@ def read_container_log(world: World, pod: KubeObject, get_parameter: Callable[[s
         ]
     if (tail := get_parameter("tailLines")).isdigit():
         lines = lines[-int(tail) :] if int(tail) else []
-    limit = get_parameter("limitBytes")
-    return b"".join(lines)[: int(limit) if limit.isdigit() else None].decode(errors="replace")
+    return b"".join(lines).decode(errors="replace")
 
 
 def _add_timestamps(

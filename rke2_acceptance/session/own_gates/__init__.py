@@ -1,1 +1,0 @@
-"""The gates and phases that a user adds to the runbook."""

@@ -52,7 +52,7 @@ def test_the_result_describes_the_context_without_its_secrets(site):
     assert kubeconfig.server == f"{site.url}/k8s/clusters/c-1"
     assert (kubeconfig.context, kubeconfig.cluster_name, kubeconfig.where) == ("prod", "prod", path)
     assert kubeconfig.kubectl == f"kubectl '--kubeconfig={path}' --context=prod"
-    assert kubeconfig.certificate == site.alice.certificate.decode()
+    assert kubeconfig.credentials.initial.certificate == site.alice.certificate.decode()
     assert kubeconfig.warnings == ()
     assert {TOKEN, "hushword", site.alice.key.decode()} <= set(site.secrets)
     assert "hush" not in repr(kubeconfig)

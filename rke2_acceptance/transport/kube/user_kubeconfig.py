@@ -118,11 +118,6 @@ class UserKubeconfig:
         return str(self.settings.url)
 
     @property
-    def certificate(self) -> str:
-        """Return the kubeconfig's own client certificate as PEM, or "" if it has none."""
-        return self.credentials.initial.certificate
-
-    @property
     def warnings(self) -> tuple[str, ...]:
         """Return what the operator should know about the kubeconfig's safety."""
         if self.settings.verify:

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from machines import (
     ceph_secret,
@@ -61,7 +61,7 @@ from machines.suite import UnexpectedResultError
 from machines.tofu_cases import CASES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Sequence
     from pathlib import Path
 
     from machines.expectation import Expectation
@@ -197,7 +197,7 @@ class AcceptanceRun:
                 result = self._run_pytest("drills-c", ("-m", "gate_c", AUTHORIZE_OPTION))
             result.require_verdicts("PASS")
             with self.counter.step("C.5: the outage matches the bastion's independent measurement"):
-                print_line(f"  {_compare_outage_durations(result.log_lines, probe_log)}")
+                print_line(f"  {outage_probe.compare_outages(result.log_lines, probe_log)}")
         with self.counter.step("snapshot, outage, restore: every gate PASS or ATTESTED, exit 0"):
             self._run_pytest("drills-f6", ("-m", "destructive", AUTHORIZE_OPTION)).require_verdicts(
                 "PASS", "ATTESTED"
@@ -353,27 +353,3 @@ def run_acceptance(*, selected: list[str], keep_lab: bool) -> int:
         f"{counter.passed} passed, {counter.failed} failed in {time.monotonic() - started:.1f}s"
     )
     return 1 if counter.failed else 0
-
-
-def _compare_outage_durations(log_lines: Iterable[Mapping[str, Any]], probe_log: Path) -> str:
-    """Return a message with the outage of C.5 as the suite and the bastion measured it.
-
-    Raises:
-        UnexpectedResultError: The two differ by more than the tolerance, or the bastion saw no
-            outage.
-    """
-    start, end, suite_seconds, unsampled = outage_probe.get_drill_timing(log_lines, "C.5")
-    probe_seconds = outage_probe.measure_longest_outage(
-        outage_probe.read_probe_samples(probe_log), start, end
-    )
-    message = (
-        f"the suite measured {suite_seconds:.2f} s, the bastion measured {probe_seconds:.2f} s"
-    )
-    # The suite reports the worst case, which includes the time that it could not sample.
-    difference = max(probe_seconds - suite_seconds, suite_seconds - unsampled - probe_seconds)
-    if difference > outage_probe.TOLERANCE_SECONDS or not probe_seconds:
-        raise UnexpectedResultError(
-            f"{message}: expected an outage, and a difference of at most "
-            f"{outage_probe.TOLERANCE_SECONDS} s"
-        )
-    return message

@@ -16,12 +16,13 @@ import yaml
 from machines import cluster, topology
 from machines.container import Container
 from machines.errors import LabError
+from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
     from pathlib import Path
 
-TOLERANCE_SECONDS: Final = 0.5
+_TOLERANCE_SECONDS: Final = 0.5
 """The allowed difference between the suite's measurement and the bastion's."""
 
 _STOP_TIMEOUT_SECONDS: Final = 10.0
@@ -126,3 +127,28 @@ def get_drill_timing(
     )
     totals = last["totals"]
     return start, end, float(totals["combined"]["longest"]), float(totals["blind"]["total"])
+
+
+def compare_outages(log_lines: Iterable[Mapping[str, Any]], probe_log: Path) -> str:
+    """Return a message with the outage of C.5 as the suite and the bastion measured it.
+
+    The bastion may see no outage, because a quick failover only delays its new connections. The
+    suite also keeps a connection open, which every move of the VIP breaks.
+
+    Raises:
+        UnexpectedResultError: The two differ by more than the tolerance, or the suite saw no
+            outage.
+    """
+    start, end, suite_seconds, unsampled = get_drill_timing(log_lines, "C.5")
+    probe_seconds = measure_longest_outage(read_probe_samples(probe_log), start, end)
+    message = (
+        f"the suite measured {suite_seconds:.2f} s, the bastion measured {probe_seconds:.2f} s"
+    )
+    # The suite reports the worst case, which includes the time that it could not sample.
+    difference = max(probe_seconds - suite_seconds, suite_seconds - unsampled - probe_seconds)
+    if difference > _TOLERANCE_SECONDS or not suite_seconds:
+        raise UnexpectedResultError(
+            f"{message}: expected the suite to see an outage, and a difference of at most "
+            f"{_TOLERANCE_SECONDS} s"
+        )
+    return message

@@ -2,6 +2,7 @@
 
 import json
 import ssl
+from dataclasses import asdict
 
 import pytest
 
@@ -63,6 +64,29 @@ def test_a_drill_is_read_from_the_apply_log():
     assert (end - start, longest, unsampled) == (30.5, 0.75, 0.25)
     with pytest.raises(LabError, match=r"no complete drill of F6-2"):
         outage_probe.get_drill_timing(lines, "F6-2")
+
+
+def _compare(tmp_path, suite_seconds, outcomes):
+    lines = _drill("C.5", "10.000", "40.000", suite_seconds)
+    start = outage_probe.get_drill_timing(lines, "C.5")[0]
+    record = tmp_path / "record"
+    samples = _requests(outcomes, begin=start)
+    record.write_text("".join(f"{json.dumps(asdict(sample))}\n" for sample in samples))
+    return outage_probe.compare_outages(lines, record)
+
+
+def test_a_failover_that_breaks_only_the_suites_open_connection_is_a_match(tmp_path):
+    message = _compare(tmp_path, 0.25, "++++")
+    assert message == "the suite measured 0.25 s, the bastion measured 0.00 s"
+
+
+@pytest.mark.parametrize(
+    ("suite_seconds", "outcomes"),
+    [(0.0, "++++"), (0.0, "+-++"), (1.0, "++++"), (0.25, "+--------+")],
+)
+def test_a_missed_or_different_outage_is_no_match(tmp_path, suite_seconds, outcomes):
+    with pytest.raises(suite.UnexpectedResultError, match="expected the suite to see an outage"):
+        _compare(tmp_path, suite_seconds, outcomes)
 
 
 def test_the_probe_verifies_certificates_and_detects_an_unready_server(tmp_path, monkeypatch):

@@ -35,23 +35,27 @@ def start_lab_for_health_runs() -> None:
 
 
 def prepare_for_health_run() -> None:
-    """Create what RKE2's controllers and a backup job would: charts, snapshots and one copy."""
+    """Create what RKE2's controllers and a backup job would: charts, snapshots and copies."""
     workers.apply_manifest("charts")
     take_snapshots()
 
 
 def take_snapshots() -> None:
-    """Take and record a snapshot on each server, and copy the last one to the bastion."""
+    """Take and record a snapshot on each server, and copy it to the bastion.
+
+    A roll needs a copy of the newest snapshot, and several may be taken in the same second.
+    """
+    bastion = Container(topology.BASTION)
+    directory = f"/home/{topology.SSH_USER}/rke2-snapshots"
+    bastion.check_output("install", "-d", f"--owner={topology.SSH_USER}", "-m", "0700", directory)
     for machine in topology.CONTROL_PLANES:
         server = Container(machine)
         server.check_output("rke2", "etcd-snapshot", "save")
         listing = server.check_output("rke2", "etcd-snapshot", "ls", "-o", "json")
         cluster.kubectl("apply", "--server-side", "-f", "-", stdin=listing)
-    newest = json.loads(listing)["items"][-1]["spec"]["location"].removeprefix("file://")
-    bastion, directory = Container(topology.BASTION), f"/home/{topology.SSH_USER}/rke2-snapshots"
-    bastion.check_output("install", "-d", f"--owner={topology.SSH_USER}", "-m", "0700", directory)
-    copy = bastion.root / directory.lstrip("/") / Path(newest).name
-    copy.write_bytes((server.root / newest.lstrip("/")).read_bytes())
+        newest = json.loads(listing)["items"][-1]["spec"]["location"].removeprefix("file://")
+        copy = bastion.root / directory.lstrip("/") / Path(newest).name
+        copy.write_bytes((server.root / newest.lstrip("/")).read_bytes())
 
 
 def write_health_inventory(limits: Mapping[str, float] | None = None) -> Path:

@@ -40,6 +40,8 @@ def parse(monkeypatch, tmp_path):
     def parse_command(command, *arguments, plugin=None):
         def parse_only(pytest_arguments, plugins=()):
             options = ["--capture=no", "--assert=plain", "--import-mode=importlib"]
+            # Without a session, this plugin would make every later property test warn.
+            options += ["-p", "no:hypothesispytest"]
             all_plugins = [*plugins, plugin] if plugin else list(plugins)
             configs.append(_prepareconfig([*options, *pytest_arguments], all_plugins))
             return 0

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.inventory.text import count_and_name, format_count
-from rke2_acceptance.restore import before, conditions, sentences, snapshot
+from rke2_acceptance.restore import before, conditions, sentences, snapshot, startup
 from rke2_acceptance.session.restore.procedure import STEPS
 
 if TYPE_CHECKING:
@@ -188,6 +188,19 @@ def test_attempt(restore: RestoreContext) -> None:
     restore.record_observed(
         f"The restore has the id {restore.attempt.id}, and replaces {replaced}."
     )
+
+
+@gate(
+    "startup",
+    stop="RKE2 would not come back once it is stopped.",
+    depends_on=["restore.before.attempt"],
+    acceptable=True,
+)
+def test_startup(restore: RestoreContext) -> None:
+    """RKE2 can start with the settings and files on each node."""
+    restore.require_unless_accepted(startup.check_nodes_can_start)
+    checked = count_and_name((state.name for state in startup.list_nodes_to_start(restore)), "node")
+    restore.record_observed(f"The settings and the files that they name were checked on {checked}.")
 
 
 @gate("approval", stop="All servers will stop, and the API will be down.", last=True)

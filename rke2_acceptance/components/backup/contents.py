@@ -6,13 +6,14 @@ resources as JSON. An object that cannot be parsed here only leaves a gap in the
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rke2_acceptance.components.backup.protobuf import get_bytes, get_integer
+from rke2_acceptance.components.backup.protobuf import get_bytes, get_integer, list_bytes
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube.custom_resources import UpgradePlan
 from rke2_acceptance.queries.kube.model import Object, decode
@@ -37,7 +38,12 @@ _MAX_NAME_LENGTH: Final = 320
 # These are paths of protobuf field numbers.
 _NAME: Final = (2, 1, 1)
 _UID: Final = (2, 1, 5)
+_LABELS: Final = (2, 1, 11)
+_ANNOTATIONS: Final = (2, 1, 12)
+_ADDRESSES: Final = (2, 3, 5)
+_MACHINE_ID: Final = (2, 3, 7, 1)
 _KUBELET_VERSION: Final = (2, 3, 7, 7)
+_OPERATING_SYSTEM: Final = (2, 3, 7, 9)
 _RENEWAL_SECONDS: Final = (2, 2, 4, 1)
 
 
@@ -55,6 +61,7 @@ class Contents:
         plans: The Plans of the system-upgrade-controller.
         keys: Every key of etcd, with the revision of its last change.
         pod_uids: The UIDs of the pods, or None if one is encrypted or cannot be parsed.
+        node_objects: The Nodes that can be parsed. Their annotations may contain secrets.
     """
 
     revision: int
@@ -66,6 +73,7 @@ class Contents:
     plans: tuple[UpgradePlan, ...]
     keys: Mapping[str, int] = field(repr=False)
     pod_uids: frozenset[str] | None = field(default=None, repr=False)
+    node_objects: tuple[RegisteredNode, ...] = field(default=(), repr=False)
 
 
 def describe_contents(keyspace: Keyspace) -> Contents:
@@ -97,6 +105,7 @@ def describe_contents(keyspace: Keyspace) -> Contents:
         plans=tuple(filter(None, plans.values())),
         keys=keyspace,
         pod_uids=frozenset(filter(None, pod_uids)) if all(pod_uids) else None,
+        node_objects=tuple(filter(None, read_all("minions", _parse_node).values())),
     )
 
 
@@ -144,6 +153,31 @@ def _parse_kubelet_version(value: bytes) -> str:
     if message := get_protobuf(value):
         return get_bytes(message, *_KUBELET_VERSION).decode()
     return decode(value.decode(), RegisteredNode).status.node_info.kubelet_version
+
+
+def _parse_node(value: bytes) -> RegisteredNode:
+    """Parse a stored Node. From protobuf, only the fields that the suite needs are read."""
+    message = get_protobuf(value)
+    if not message:
+        return decode(value.decode(), RegisteredNode)
+
+    def list_pairs(path: tuple[int, ...]) -> list[tuple[str, str]]:
+        entries = list_bytes(message, *path)
+        return [(get_bytes(entry, 1).decode(), get_bytes(entry, 2).decode()) for entry in entries]
+
+    metadata = {
+        "name": get_bytes(message, *_NAME).decode(),
+        "labels": dict(list_pairs(_LABELS)),
+        "annotations": dict(list_pairs(_ANNOTATIONS)),
+    }
+    status = {
+        "addresses": [{"type": kind, "address": text} for kind, text in list_pairs(_ADDRESSES)],
+        "nodeInfo": {
+            "machineID": get_bytes(message, *_MACHINE_ID).decode(),
+            "operatingSystem": get_bytes(message, *_OPERATING_SYSTEM).decode(),
+        },
+    }
+    return decode(json.dumps({"metadata": metadata, "status": status}), RegisteredNode)
 
 
 def _parse_renewal(value: bytes) -> datetime | None:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 def check_node_prerequisites(
-    ctx: Context, node: Node, *, will_reboot: bool = False
+    ctx: Context, node: Node, *, will_reboot: bool = False, allows_guard: bool = False
 ) -> Generator[Any, Any, None]:
     """Yield a finding for everything that the node's settings need and that the node lacks."""
     startup: StartupSettings = yield ctx.query(Startup).settings.subquery(node)
@@ -39,7 +39,7 @@ def check_node_prerequisites(
     elif not startup.unit.binary:
         observed = f"{unit} starts RKE2 through a script, whose flags are not checked"
         yield Finding(observed, level=Level.WARN)
-    if (yield ctx.query(RestoreGuards).is_guarded.subquery(node)):
+    if not allows_guard and (yield ctx.query(RestoreGuards).is_guarded.subquery(node)):
         yield describe_guard(node)
     yield from check_named_files(ctx, node, startup)
     profile = get_value(settings, "profile")

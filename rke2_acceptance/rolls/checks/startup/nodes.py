@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.setting_values import reduce_settings
@@ -39,17 +40,24 @@ def list_nodes_to_restart(roll: RollContext) -> list[Node]:
 def check_nodes_to_restart(
     roll: RollContext, check: Callable[[Node], Generator[Any, Any, None]]
 ) -> Query[Findings]:
-    """Run a check on those nodes concurrently, and report each problem once with all its nodes.
+    """Run a check on those nodes, as `check_nodes` does."""
+    return check_nodes(list_nodes_to_restart(roll), check, partial(_is_accepted, roll))
+
+
+def check_nodes(
+    nodes: Iterable[Node],
+    check: Callable[[Node], Generator[Any, Any, None]],
+    is_unknown_accepted: Callable[[str, Finding], bool] = lambda _name, _finding: False,
+) -> Query[Findings]:
+    """Run a check on the nodes concurrently, and report each problem once with all its nodes.
 
     The check leaves `where` empty, and may yield requests as well as findings.
     """
-    results = yield {
-        node.name: or_unknown(collect_findings(check(node))) for node in list_nodes_to_restart(roll)
-    }
+    results = yield {node.name: or_unknown(collect_findings(check(node))) for node in nodes}
     names_by_finding: dict[Finding, list[str]] = {}
     for name, result in results.items():
         for finding in _list_findings(result):
-            if finding.level is not Level.UNKNOWN or not _is_accepted(roll, name, finding):
+            if finding.level is not Level.UNKNOWN or not is_unknown_accepted(name, finding):
                 names_by_finding.setdefault(finding, []).append(name)
     return tuple(_locate(finding, names) for finding, names in names_by_finding.items())
 

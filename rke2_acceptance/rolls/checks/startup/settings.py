@@ -54,6 +54,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.query import Query
@@ -105,12 +106,7 @@ def _check_node(
         return
     # Whatever value RKE2 has started with is valid for its version.
     proven = find_running_settings(registered, node) or {}
-    yield from check_values(startup, proven)
-    yield from check_ignored_keys(node, startup)
-    if node.role is Role.CONTROL_PLANE:
-        yield from check_shared_settings(node, startup, servers)
-        yield from check_same_datastore(startup, servers)
-        yield from _check_certificate_names(roll, node, startup)
+    yield from check_settings_on_disk(roll, node, startup, proven, servers)
     yield from check_server_url(roll.cluster, node, startup, proven)
     yield from _check_server_reachable(roll, node, startup)
     try:
@@ -129,15 +125,31 @@ def _check_node(
         require_known(registered)[node.name],
         will_reboot=roll.state.kind is RollKind.REBOOT,
     )
-    if changes := list(_describe_changes(node, startup.values, running)):
-        yield Finding(f"a restart will change {'; '.join(changes)}", level=Level.WARN)
+    if changes := describe_changes(node, startup.values, running):
+        yield Finding(f"a restart will change {'; '.join(changes.values())}", level=Level.WARN)
+
+
+def check_settings_on_disk(
+    ctx: Context,
+    node: Node,
+    startup: StartupSettings,
+    proven: ConfigValues,
+    servers: ServerSettings,
+) -> Iterator[Finding]:
+    """Yield a finding for each setting that is invalid, or that does not fit the other servers."""
+    yield from check_values(startup, proven)
+    yield from check_ignored_keys(node, startup)
+    if node.role is Role.CONTROL_PLANE:
+        yield from check_shared_settings(node, startup, servers)
+        yield from check_same_datastore(startup, servers)
+        yield from _check_certificate_names(ctx, node, startup)
 
 
 def _check_certificate_names(
-    roll: RollContext, node: Node, startup: StartupSettings
+    ctx: Context, node: Node, startup: StartupSettings
 ) -> Iterator[Finding]:
     """Yield a finding if the server's next certificate would lack the shared endpoint's name."""
-    host = get_shared_host(roll.cluster)
+    host = get_shared_host(ctx.cluster)
     names = get_items(startup.values, "tls-san") + get_items(startup.values, "advertise-address")
     if host and node.runs_api_server and not covers_name(names, reduce_value("tls-san", host)):
         yield Finding(
@@ -163,14 +175,16 @@ def _check_server_reachable(
         yield Finding(observed, level=Level.WARN)
 
 
-def _describe_changes(node: Node, settings: ConfigValues, running: ConfigValues) -> Iterator[str]:
-    """Yield a phrase for each setting whose value on disk is not the one that RKE2 runs with."""
+def describe_changes(node: Node, settings: ConfigValues, running: ConfigValues) -> dict[str, str]:
+    """Return a phrase for each key whose value on disk is not the one that RKE2 started with."""
+    changes = {}
     for key in sorted((settings.keys() | running.keys()) & get_known_keys(node).keys()):
         old = _format_value(running, key)
         new = _format_value(settings, key)
         if old != new and not is_credential(key):
             values = f" from {quote_value(old)} to {quote_value(new)}" if key in _SHOWN_KEYS else ""
-            yield f"`{key}`{values}"
+            changes[key] = f"`{key}`{values}"
+    return changes
 
 
 def _format_value(settings: ConfigValues, key: str) -> str:

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
@@ -71,7 +72,17 @@ def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
     if archives and (target.major, target.minor) >= _SEPARATE_NGINX_ARCHIVE_SINCE:
         yield from _check_ingress_archive(roll, archives)
     if missing and _refuses_cgroup_v1(str(target)):
-        yield from _check_cgroup_v1_allowed(roll, node, startup)
+        yield from _check_cgroup_v1_allowed(roll, node, startup, target)
+
+
+def check_version_accepts_node(
+    ctx: Context, node: Node, startup: StartupSettings, version: Rke2Version
+) -> Generator[Any, Any, None]:
+    """Yield a finding if this version refuses one of the node's settings, or its cgroups."""
+    yield from _check_removed_settings(node, startup, version)
+    missing = yield ctx.query(Startup).missing_paths.subquery(node, [_CGROUP_V2_FILE])
+    if missing and _refuses_cgroup_v1(str(version)):
+        yield from _check_cgroup_v1_allowed(ctx, node, startup, version)
 
 
 def _check_removed_settings(
@@ -134,15 +145,15 @@ def _check_ingress_archive(roll: RollContext, archives: list[str]) -> Generator[
 
 
 def _check_cgroup_v1_allowed(
-    roll: RollContext, node: Node, startup: StartupSettings
+    ctx: Context, node: Node, startup: StartupSettings, target: Rke2Version
 ) -> Generator[Any, Any, None]:
     """Yield a finding unless the kubelet of a node with cgroup v1 is told to accept that."""
     flags = get_component_flags(startup.values, "kubelet-arg")
     named = filter(is_plain_path, [flags.get("config", "")])
     files, drop_ins, registered = yield (
-        roll.query(PrivateFiles).read.subquery(node, named),
-        read_kubelet_drop_ins(roll, node, startup.values),
-        or_unknown(roll.query(Nodes).node_object.subquery(node)),
+        ctx.query(PrivateFiles).read.subquery(node, named),
+        read_kubelet_drop_ins(ctx, node, startup.values),
+        or_unknown(ctx.query(Nodes).node_object.subquery(node)),
     )
     if isinstance(registered, RegisteredNode) and _refuses_cgroup_v1(registered.kubelet):
         # This kubelet runs, so it has been told in some way.
@@ -153,7 +164,7 @@ def _check_cgroup_v1_allowed(
     in_files = next(filter(None, reversed(values)), "")
     if BOOLEANS.get(flags.get("fail-cgroupv1", in_files)) is not False:
         yield Finding(
-            f"it uses cgroup v1, on which the kubelet of {roll.state.target} does not start",
+            f"it uses cgroup v1, on which the kubelet of {target} does not start",
             hint=Fix(
                 "boot it with systemd.unified_cgroup_hierarchy=1, or add `fail-cgroupv1=false` "
                 f"to `kubelet-arg` in {startup.locate('kubelet-arg')}"

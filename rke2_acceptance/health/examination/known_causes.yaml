@@ -422,12 +422,18 @@ causes:
     repair: With a CIS profile, give server/db/etcd and all files in it to the user etcd. With SELinux, restore its labels. If RKE2 was run by hand, its umask must be 0022. Do not delete or restore the data.
     source: rancher/rke2#1494
   etcd-locked:
-    match: ['db file is flocked', 'file already locked']
+    match: ['db file is flocked']
     meaning: another process holds etcd's database, or the database is very slow to open
-    repair: Look for a second etcd or a running `rke2 server` outside the unit, and let it finish or stop it.
+    repair: &second-etcd Look for a second etcd process, or an `rke2 server` that was started by hand, and let it finish or stop it. One etcd is normal, and it runs outside the unit.
     source: etcd-io/etcd:server/storage/backend.go
     ended_by: 'opened backend db|kvstore restored|starting local member|ready to serve client'
     is_logged_once: true
+  etcd-wal-locked:
+    match: ['file already locked']
+    meaning: another process holds etcd's write-ahead log
+    repair: *second-etcd
+    source: etcd-io/etcd:client/pkg/fileutil/lock.go
+    when: fatal
   etcd-listen-urls:
     match: ['temporary etcd.*keyfile and certfile are not presented']
     meaning: RKE2's temporary etcd, which has no certificates, is set to listen on an https:// URL

@@ -33,6 +33,8 @@ harmless:
   # etcd recovers from these, or prints them whenever it is busy.
   - '^repair(ing|ed)|snap file is corrupt|failed to read a snap file|^request stats|^trace\['
   - '^apply request took too long|check file permission|failed to (detect|update) storage'
+  # A healthy etcd logs this every 30 seconds while it still needs its oldest WAL file.
+  - '^failed to lock file.*file already locked'
 
 # These lines only accompany the one that has the cause.
 accompanying:

@@ -69,6 +69,7 @@ DAMAGED = zap("fatal", "discovery failed", "walpb: crc mismatch")
 NO_ETCD = klog("Error creating leases: context deadline exceeded", "F0115 08:00:00")
 ELECTION = zap("info", "a1 [logterm: 2, index: 9] sent MsgPreVote request to b2 at term 2")
 NO_CRI = logrus("warning", "failed to create CRI service: failed to find snapshotter")
+WAL_IN_USE = zap("warn", "failed to lock file", "fileutil: file already locked")
 PANIC = "panic: runtime error: slice bounds out of range [:8] with capacity 5"
 
 
@@ -83,6 +84,11 @@ PANIC = "panic: runtime error: slice bounds out of range [:8] with capacity 5"
         ),
         ("flag", {"api_server": [290, "Error: unknown flag: --old", "  --x  error if invalid"]}),
         ("etcd-damaged", {"journal": [WAITING], "etcd": [DAMAGED], "api_server": [NO_ETCD]}),
+        (
+            "etcd-wal-locked",
+            {"etcd": [zap("fatal", "failed to open WAL", "fileutil: file already locked")]},
+        ),
+        ("etcd-no-leader", {"etcd": [WAL_IN_USE, ELECTION, WAL_IN_USE]}),
         ("etcd-panic-on-opening", {"etcd": [PANIC, "go.etcd.io/bbolt.(*DB).Open()"]}),
         ("containerd-damaged", {"containerd": ["panic: invalid freelist page: 3"]}),
         ("node-password", {"journal": [logrus("info", "Waiting: Node password rejected")]}),
@@ -126,6 +132,7 @@ WITHOUT_CAUSE = {
     },
     "the start went on": {"journal": [NO_SUPERVISOR, logrus("info", "containerd is now running")]},
     "etcd has started since": {"etcd": [DAMAGED, zap("info", "ready to serve client requests")]},
+    "a WAL file that etcd still needs": {"etcd": [90, WAL_IN_USE, 30, WAL_IN_USE, 1, WAL_IN_USE]},
     "a finished election": {"etcd": [ELECTION, zap("info", "a1 elected leader b2")]},
     "a timeout without a target": {"journal": [logrus("error", "odd: context deadline exceeded")]},
     "a deleted Node is not a removed etcd member": {

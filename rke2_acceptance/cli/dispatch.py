@@ -21,7 +21,8 @@ from rke2_acceptance.cli.usage import (
 from rke2_acceptance.inventory.argument_errors import RejectedArgumentsError, explain_argparse_error
 from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.run_kinds import load_function
-from rke2_acceptance.session.arguments.options import ALL_OPTIONS
+from rke2_acceptance.session.arguments.options import ALL_OPTIONS, PREFIXED_OPTIONS
+from rke2_acceptance.session.arguments.shared_options import sharing_options
 
 _USAGE_ERROR_STATUS = 4
 _PYTEST = "session.commands.launcher:main"
@@ -99,8 +100,12 @@ def _run(name: str, arguments: list[str]) -> int:
         raise UsageError(mistake)
     for warning in list_overridden_options(arguments):
         print(f"warning: {warning}", file=sys.stderr)
+    # Most command lines do not need the help, which takes time to build.
+    has_short_names = any(word.partition("=")[0] in PREFIXED_OPTIONS for word in arguments)
+    shared = subcommand.get_help(arguments).options if subcommand and has_short_names else ()
     try:
-        return _call(subcommand.function if subcommand else _PYTEST, arguments)
+        with sharing_options(shared):
+            return _call(subcommand.function if subcommand else _PYTEST, arguments)
     except RejectedArgumentsError as error:
         own_options = subcommand.get_help(arguments).options if subcommand else ALL_OPTIONS
         options = [*own_options, *_UNLISTED_OPTIONS]

@@ -111,7 +111,10 @@ def test_a_plugin_gets_every_option_that_it_defines(parse, tmp_path, command):
     arguments = [f"{name}=mine" for name in PREFIXED_OPTIONS]
     config = parse(command, "--lab", *arguments, plugin=create_plugin(PREFIXED_OPTIONS))
     assert {config.getoption(name) for name in PREFIXED_OPTIONS} == {"mine"}
-    assert list_given_suite_options(config) == (["--check"] if "H10" in command else [])
+    subcommand = dispatch.SUBCOMMANDS.get(command.split()[0])
+    own_options = subcommand.get_help(command.split()).options if subcommand else {}
+    assert set(list_given_suite_options(config)) <= own_options.keys() - {"--artifacts"}
+    assert config.getoption("--rke2-check") == (["H10"] if "H10" in command else None)
 
 
 @pytest.mark.parametrize("command", COMMANDS_WITH_PATHS)
@@ -143,16 +146,19 @@ def test_the_words_of_a_subcommand_stay_with_the_suite(parse, command, name, exp
 @pytest.mark.parametrize(
     ("line", "warns"),
     [
-        ("health --wait=5", True),
-        ("restore before --server=shop", True),
-        ("upgrade before --to=v1", True),
+        ("health --wait=forever", True),
+        ("pytest -m health --wait=5", True),
+        ("restore status --server=shop", True),
+        ("health --wait=5", False),
+        ("restore before --server=shop", False),
+        ("upgrade before --to=v1", False),
         ("health --wait=5 --rke2-wait=10m", False),
         ("health --server=shop", False),
         ("run --wait=5", False),
     ],
 )
 def test_losing_an_option_of_the_command_gives_a_warning(parse, capsys, line, warns):
-    parse(line, plugin=create_plugin(["--wait", "--server", "--to"]))
+    parse(*line.split(), plugin=create_plugin(["--wait", "--server", "--to"]))
     assert ("For the suite's option, use --rke2-" in capsys.readouterr().err) == warns
 
 
@@ -164,3 +170,36 @@ def test_a_conftest_near_the_value_of_an_option_takes_nothing(parse, tmp_path):
     assert find_user_options(arguments) == set()
     config = parse("restore before", *arguments)
     assert list_given_suite_options(config) == ["--snapshot", "--server", "--save-to"]
+
+
+@pytest.mark.parametrize(
+    ("definition", "words", "for_user", "for_suite"),
+    [
+        ("'--format'", "--format=json", "json", "json"),
+        ("'--format'", "--format json", "json", "json"),
+        ("'--format'", "--format=table", "table", None),
+        ("'--format'", "--format=json --rke2-format=text", "json", "text"),
+        ("'--format', choices=['table']", "--format json", None, "json"),
+        ("'--wait', type=int", "--wait=10m", None, "10m"),
+        ("'--wait', action='store_true'", "--wait=10m", False, "10m"),
+        ("'--fail-on'", "--fail-on=warning", "warning", "warning"),
+        ("'--check'", "H7 --check=H8", "H8", ["H7", "H8"]),
+        ("'--check'", "--check H8", "H8", ["H8"]),
+        ("'--check'", "--check=shop", "shop", None),
+        ("'--json', action='store_true'", "--json", True, True),
+        ("'--json'", "--json", None, True),
+        ("'--json'", "--json out.json", "out.json", None),
+        ("'--allow-skips', action='store_true'", "--allow-skips", True, True),
+        ("'--prometheus'", "--prometheus=https://example", "https://example", None),
+        ("'--kubeconfig'", "--kubeconfig=mine", "mine", None),
+    ],
+)
+def test_an_option_of_a_subcommand_goes_to_each_side_that_can_use_it(
+    parse, tmp_path, definition, words, *, for_user, for_suite
+):
+    source = f"def pytest_addoption(parser):\n    parser.addoption({definition})\n"
+    (tmp_path / "conftest.py").write_text(source)
+    config = parse("health", str(tmp_path), *words.split())
+    name = definition.split("'")[1]
+    assert config.getoption(name) == for_user
+    assert config.getoption(f"--rke2-{name[2:]}") == for_suite

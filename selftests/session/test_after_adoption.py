@@ -1,5 +1,7 @@
 """What a log says about a cluster that is in use: a late outage drill, new versions, its name."""
 
+import shutil
+
 import pytest
 
 from rke2_acceptance.applylog.record import LineKind
@@ -108,11 +110,32 @@ def test_the_exported_cluster_is_never_replaced(
 ):
     pass_all_before(tmp_path, Phase.B)
     monkeypatch.setenv("RKE2_INVENTORY", inventory)
-    assert command.main([subcommand, f"--reports={tmp_path}"]) == command.EXIT_NO_LOG
+    monkeypatch.setattr(command, "get_reports_directory", lambda: str(tmp_path))
+    assert command.main([subcommand]) == command.EXIT_NO_LOG
     output = capsys.readouterr()
     assert output.out == ""
     assert "$RKE2_INVENTORY" in output.err
     assert "one of: lab" in output.err
+
+
+@pytest.mark.parametrize(
+    ("inventory", "conflict"),
+    [(WETOPI, "names cluster wetopi"), ("missing.yaml", "cannot be loaded")],
+    ids=["no-log", "no-file"],
+)
+def test_a_named_directory_with_one_log_wins_over_the_exported_cluster(
+    tmp_path, monkeypatch, capsys, inventory, conflict
+):
+    pass_all_before(tmp_path, Phase.B)
+    monkeypatch.setenv("RKE2_INVENTORY", inventory)
+    assert command.main(["status", f"--reports={tmp_path}"]) == 0
+    output = capsys.readouterr()
+    assert output.out.startswith("cluster lab\n")
+    assert f"warning: $RKE2_INVENTORY {conflict}" in output.err
+    assert "this is cluster lab" in output.err
+
+    shutil.copytree(tmp_path / "lab", tmp_path / "other")
+    assert command.main(["status", f"--reports={tmp_path}"]) == command.EXIT_NO_LOG
 
 
 @pytest.mark.parametrize("subcommand", ["status", "dod"])

@@ -7,7 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.gates import Phase
+from rke2_acceptance.session.order import reruns
 from rke2_acceptance.session.report_names import name_selection
+from rke2_acceptance.session.state import SUITE_ACTIVE
 from selftests.passed import pass_all_before
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, suite
@@ -102,3 +104,22 @@ def test_exitfirst_counts_a_gate_for_each_node_once(tmp_path):
     result = suite("--lab", *options, "--gate=B.4,C.3", "-x")
     assert result.status == 1, result.text
     assert "1 gate not reached" in result.text
+
+
+@pytest.mark.parametrize(
+    ("marker", "runs_nothing"),
+    [(None, False), ("health_check", False), ("gate", True), ("drill", True)],
+)
+def test_last_failed_holds_back_only_a_selection_with_a_gate_or_a_drill(marker, runs_nothing):
+    def build_item(name):
+        markers = {name: SimpleNamespace(args=["B.1"])}
+        return SimpleNamespace(id=name, stash={}, fixturenames=(), get_closest_marker=markers.get)
+
+    config = SimpleNamespace(
+        getoption={"lf": True}.get,
+        stash={SUITE_ACTIVE: True},
+        invocation_params=SimpleNamespace(args=["--lf"]),
+        pluginmanager=SimpleNamespace(getplugin=lambda _: SimpleNamespace(lastfailed={})),
+    )
+    items = [build_item(None), build_item(marker)]
+    assert reruns._would_repeat_everything(config, items) is runs_nothing

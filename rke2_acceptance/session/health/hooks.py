@@ -11,8 +11,11 @@ from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import (
     HEALTH_OPTIONS,
     KUBECONFIG_OPTIONS,
+    OPTION_CHOICES,
+    PREFIXED_OPTIONS,
     add_prefixes,
 )
+from rke2_acceptance.session.arguments.shared_options import share_options
 from rke2_acceptance.session.arguments.user_options import find_user_options
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS, SUITE_ACTIVE
@@ -33,12 +36,27 @@ def pytest_load_initial_conftests(
         early_config.known_args_namespace.file_or_dir = paths
     yield
     args[:] = add_prefixes(args, parser._opt2dest)
+    args[:] = share_options(args, parser.optparser, _is_valid_value)
     _warn_about_claimed_options(args, early_config.known_args_namespace.markexpr)
     if {word.partition("=")[0] for word in args} & set(add_prefixes([*HEALTH_OPTIONS, "--json"])):
         # pytest would refuse them before the error could reach the metrics and the webhook.
         unknown = [word for word in parser.parse_known_and_unknown_args(args)[1] if word[:1] == "-"]
         early_config.stash[settings.UNKNOWN_OPTIONS] = unknown
         args[:] = [word for word in args if word not in unknown]
+
+
+def _is_valid_value(name: str, value: str) -> bool:
+    """Return whether the value can be meant for the suite's option, and not only for the user's."""
+    if name in OPTION_CHOICES:
+        return value in OPTION_CHOICES[name]
+    if name in {"--deadline", "--wait"}:
+        return settings.parse_duration(value) is not None
+    if name in {"--check", "--skip-check"}:
+        from rke2_acceptance.inventory.health_checks import are_all_health_checks
+
+        return are_all_health_checks(word.strip() for word in value.split(","))
+    is_file = PREFIXED_OPTIONS[name]["metavar"] == "FILE"
+    return bool(value) and not (is_file and "://" in value)
 
 
 def _warn_about_claimed_options(args: list[str], markexpr: str) -> None:

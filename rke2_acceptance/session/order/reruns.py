@@ -55,7 +55,7 @@ def pytest_collection_modifyitems(
 
 
 def _would_repeat_everything(config: pytest.Config, items: list[pytest.Item]) -> bool:
-    """Return whether `--lf` has found no failure, and so would run all tests on the cluster.
+    """Return whether `--lf` has found no failure, and so would run all selected gates or drills.
 
     That would log failures for phases that are not applied yet, and repeat authorized drills.
     """
@@ -65,5 +65,17 @@ def _would_repeat_everything(config: pytest.Config, items: list[pytest.Item]) ->
         return False
     if SUITE_ACTIVE not in config.stash and not any(map(invocation.uses_cluster, items)):
         return False
+    if not any(map(_is_gate_or_drill, items)):
+        return False
     plugin = config.pluginmanager.getplugin("lfplugin")
     return plugin is not None and not any(item.id in plugin.lastfailed for item in items)
+
+
+def _is_gate_or_drill(item: pytest.Item) -> bool:
+    """Return whether the test is a gate, or a user's test that may change the cluster."""
+    return bool(
+        get_gate(item)
+        or item.get_closest_marker("drill")
+        or item.get_closest_marker("destructive")
+        or invocation.uses_suite_fixture(item, "drill_context")
+    )

@@ -14,6 +14,7 @@ from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ssh_command_batch
 from rke2_acceptance.lab.shell.streams import Stdin
+from rke2_acceptance.queries.kube.lists import METADATA_ONLY
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse, KubeGet
 from rke2_acceptance.transport.adaptation import adapt_request
 from rke2_acceptance.transport.deadline import Stopwatch
@@ -84,7 +85,7 @@ class InProcessClient(RemoteClient):
 
     def _get_from_lab(self, world, request):
         """Return the API's response, or None if the transport would have to intervene."""
-        if request.headers is not None or world.api_rules:
+        if request.headers not in {None, (METADATA_ONLY,)} or world.api_rules:
             return None
         endpoint = list_api_endpoints(self.cluster)[0]
         attempt = world.connect(world.bastion, endpoint.host, endpoint.port)
@@ -95,9 +96,10 @@ class InProcessClient(RemoteClient):
             return None
         stopwatch = Stopwatch()
         admin = ClientIdentity("system:admin", is_valid=True)
+        headers = request.headers or ()
 
         def fetch_page(path, max_bytes):
-            response = handle_api_request(world, server, "GET", path, admin)
+            response = handle_api_request(world, server, "GET", path, admin, headers=headers)
             body = response.body.encode()
             if len(body) > max_bytes:
                 raise TransportError("the response is too large")

@@ -28,7 +28,7 @@ _NOTES = """\
 - `before.disk` can be accepted by name for a node that is down.
 - `next.addons` also requires RKE2's charts to be installed once the servers are upgraded.
 - `node.version` compares the `rke2rN` too, and `node.static-pods` both the manifest and the image.
-- `after.charts` requires a Job from this roll for each chart that has changed.
+- `after.charts` requires `deployed` releases, and a Job from this roll for each changed chart.
 - `after.labels` only warns about a label that has moved to another node.
 """
 

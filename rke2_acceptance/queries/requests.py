@@ -92,7 +92,7 @@ class KubeGet:
             set, it applies to each page.
         secret: Whether the response contains Secret data and must not be stored as evidence.
         slim: Whether to drop the fields that no gate checks from each page of a long list.
-        headers: The headers of a custom check, whose request is sent unchanged, without paging.
+        headers: Further headers, as a custom check has. Such a request is sent without paging.
     """
 
     path: str

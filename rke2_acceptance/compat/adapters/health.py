@@ -15,8 +15,8 @@ from rke2_acceptance.health.checks import (
     resources,
     snapshots,
     system,
-    workloads,
 )
+from rke2_acceptance.health.checks import charts as chart_checks
 from rke2_acceptance.health.checks import cilium as cilium_checks
 from rke2_acceptance.health.checks import encryption as encryption_checks
 from rke2_acceptance.health.checks import pods as pod_checks
@@ -162,7 +162,7 @@ agreement = _adapt(etcd.check_consistency)
 apiservices = _adapt(control_plane.check_api_services)
 applications = _adapt(argocd.check_applications)
 authorities = _adapt(certificates.check_ca_certificates)
-charts = _adapt(workloads.check_charts)
+charts = _adapt(chart_checks.check_charts)
 clock = _adapt(system.check_clock)
 conditions = _adapt(nodes.check_nodes, nodes.check_heartbeats)
 container_oom_kills = _adapt(pod_checks.check_container_oom_kills)

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.queries.kube.model import Reference
 from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
+    from rke2_acceptance.components.control_plane.helm_releases import Release
     from rke2_acceptance.queries.kube.custom_resources import HelmChart
     from rke2_acceptance.queries.kube.model import Condition
     from rke2_acceptance.queries.kube.workloads import Job
@@ -28,13 +29,15 @@ class PendingChart:
     Attributes:
         name: The name of the HelmChart.
         failure: Its `Failed` condition, if that is true. It stays false for 1000 retries.
-        job: The Job that installs it, if that exists and has not succeeded. With neither of the
-            two, the Job is gone: the controller deletes it before it creates one for a new version.
+        job: The Job that installs it, if that exists and has not succeeded.
+        release: Its newest revision, if that is not deployed. With none of the three, the Job is
+            gone: the controller deletes it before it creates one for a new version.
     """
 
     name: Reference
     failure: Condition | None = None
     job: Job | None = None
+    release: Release | None = None
 
     @property
     def installer(self) -> Reference:
@@ -58,7 +61,9 @@ def is_bundled(chart: HelmChart) -> bool:
     return source.startswith(_BUNDLED_SOURCE) or has_bundled_name(chart.metadata)
 
 
-def list_pending_charts(charts: Iterable[HelmChart], jobs: Iterable[Job]) -> list[PendingChart]:
+def list_pending_charts(
+    charts: Iterable[HelmChart], jobs: Iterable[Job], releases: Mapping[Reference, Release]
+) -> list[PendingChart]:
     """Return the charts that are not installed, including any of which only the Job is left."""
     installers = {
         Reference(job.name.removeprefix(HELM_JOB_PREFIX), job.namespace): job
@@ -74,4 +79,7 @@ def list_pending_charts(charts: Iterable[HelmChart], jobs: Iterable[Job]) -> lis
         failure = chart.status.find("Failed", "True")
         if failure or (name not in installers and chart.status.find("JobCreated", "True")):
             pending[name] = PendingChart(name, failure, unfinished.get(name))
+    for name, release in releases.items():
+        if not release.is_deployed:
+            pending[name] = replace(pending.get(name, PendingChart(name)), release=release)
     return list(pending.values())

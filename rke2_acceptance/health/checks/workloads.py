@@ -1,4 +1,4 @@
-"""H19 and H30 to H32: controllers have their pods, DNS is served, and charts and Jobs succeed."""
+"""H30 to H32: controllers have their pods, DNS is served, and Jobs succeed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.control_plane.charts import list_pending_charts
 from rke2_acceptance.components.pods.dns_service import find_dns_services, list_name_servers
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
@@ -439,53 +438,6 @@ def _check_dns_cache(ctx: HealthContext, address: IpAddress) -> Iterator[Finding
             diagnose=("kubectl get daemonsets -A",),
             fix=("Restore the node-local DNS cache, unless the hosts themselves run one.",),
         )
-
-
-@needs_api
-def check_charts(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield the charts whose installation failed or is stuck. RKE2 itself does not report it."""
-    charts = get_objects(ctx, HelmChart)
-    ctx.record(Measurement("charts", len(charts)))
-    if not charts and not _is_coredns_disabled(ctx):
-        yield Finding(
-            "there is no HelmChart, although RKE2's bundled charts are not disabled",
-            code="H19.missing",
-            where="cluster",
-            expected="expected at least rke2-coredns",
-            diagnose=("kubectl -n kube-system get addons,helmcharts",),
-        )
-    # The charts alone can show a failure, even if the Jobs cannot be listed.
-    for chart in list_pending_charts(charts, ()):
-        if chart.failure:
-            yield build_object_finding(
-                "H19.failed",
-                "helmchart",
-                chart.name,
-                "the chart's installation failed",
-                details=(str(chart.failure),),
-                cause=workload_cause(chart.installer),
-            )
-    # A Job that is gone is no finding here, because operators clean up finished Jobs.
-    for chart in list_pending_charts(charts, get_objects(ctx, Job)):
-        if chart.job and (chart.job.failed or not is_recent(ctx, chart.job.started)):
-            yield Finding(
-                "the Job that installs the chart has not completed",
-                code="H19.incomplete",
-                where=str(chart.installer),
-                diagnose=(chart.logs_command,),
-                namespace=chart.name.namespace,
-                cause=workload_cause(chart.installer),
-            )
-
-
-def _is_coredns_disabled(ctx: HealthContext) -> bool:
-    """Return whether a server disables rke2-coredns, as a cluster without any chart must."""
-    # Each value of `--disable` can be a list.
-    return any(
-        "rke2-coredns" in value
-        for node in get_nodes(ctx).values()
-        for value in node.read_arguments().get("disable", ())
-    )
 
 
 @needs_api

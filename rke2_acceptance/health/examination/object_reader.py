@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from time import sleep
+from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import quote, urlencode
 
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.model import ObjectT, Reference
     from rke2_acceptance.queries.kube.pod_model import ContainerStatus
     from rke2_acceptance.queries.kube.pods import PodSummary
+    from rke2_acceptance.queries.prefetch import BatchClient
     from rke2_acceptance.queries.requests import Request, Result
 
 MAX_REQUESTS_PER_CHECK: Final = 30
@@ -69,6 +71,13 @@ def is_platform_namespace(cluster: Cluster, namespace: str) -> bool:
     patterns = cluster.platform_namespaces or ()
     is_listed = any(fnmatchcase(namespace, pattern) for pattern in patterns)
     return is_listed or namespace in _PLATFORM_NAMESPACES
+
+
+class LogIsGoneError(InconclusiveError):
+    """A container or its pod has been removed, together with its log."""
+
+    def __init__(self) -> None:
+        super().__init__("the kubelet no longer has it")
 
 
 @dataclass
@@ -173,6 +182,21 @@ class ObjectReader:
         item = objects.parse_response(result, lambda text: decode(text, PodObject))
         return item.status.container_statuses
 
+    def read_job_pods(self, job: Reference) -> list[PodObject]:
+        """Return the pods that a Job has now. Only the time of this request counts as usage."""
+        query = urlencode({"labelSelector": f"batch.kubernetes.io/job-name={job.name}"})
+        path = f"{PodObject.path_in(quote(job.namespace, safe=''))}?{query}"
+        request = KubeGet(path, min(self.ctx.limits.kubectl, _REQUEST_SECONDS), secret=True)
+        cast("BatchClient", self.ctx.client).discard([request])
+        result = self.ctx.client.send([request])[request]
+        self.usage.seconds += result.seconds
+        return objects.parse_response(result, lambda text: decode_page(text, PodObject).items)
+
+    def pause(self, seconds: float) -> None:
+        """Wait, and count the time as usage."""
+        sleep(seconds)
+        self.usage.seconds += seconds
+
     def find_log_refusal(self, pod: PodSummary) -> str:
         """Return why the pod's output must not be read, or "" if it may be."""
         if not self.ctx.cluster.read_pod_logs:
@@ -201,8 +225,8 @@ class ObjectReader:
         if previous and (is_gone or not result.body):
             # The container may have been restarted since the pods were listed.
             return self.read_log(pod, container, previous=False)
-        if is_gone:
-            raise InconclusiveError("the kubelet no longer has it")
+        if is_gone or result.status == 404:
+            raise LogIsGoneError
         if result.status != 200:
             raise InconclusiveError(f"the API answered HTTP {result.status}")
         if len(result.body) >= MAX_LOG_BYTES:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rke2_acceptance.applylog.explanations import get_health_code
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.examination.object_reader import is_platform_namespace
-from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS
+from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX, WORKLOAD_KINDS
 
 if TYPE_CHECKING:
     from rke2_acceptance.health.examination.object_reader import ObjectReader
@@ -79,7 +79,8 @@ def is_broken(pod: PodSummary) -> bool:
 def list_subjects(reader: ObjectReader, finding: Finding) -> list[Subject]:
     """Return the subjects that may explain a finding of a health check, a roll or a gate."""
     code = get_health_code(finding)
-    if not code:
+    is_about_chart = f"/{HELM_JOB_PREFIX}" in finding.cause
+    if not (code or is_about_chart):
         return _list_named_subjects(reader, finding)
     if kind := _KINDS_BY_CODE.get(code):
         return [Subject(kind, finding.where)]

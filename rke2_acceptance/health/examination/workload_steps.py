@@ -6,10 +6,15 @@ import re
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.control_plane.charts import PendingChart
+from rke2_acceptance.components.control_plane.helm_releases import read_releases
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.workloads import ADD_ONS
 from rke2_acceptance.health.examination.context_steps import suspect_network_policy
+from rke2_acceptance.health.examination.explain import summarize_reason
+from rke2_acceptance.health.examination.helm_log import find_failed_attempt
 from rke2_acceptance.health.examination.node_steps import explain_placement
+from rke2_acceptance.health.examination.pod_reduction import reduce_pod_log
 from rke2_acceptance.health.examination.steps import (
     CORRECT_THE_ERROR,
     Step,
@@ -22,10 +27,13 @@ from rke2_acceptance.health.examination.steps import (
 )
 from rke2_acceptance.health.examination.subjects import Kind, Subject
 from rke2_acceptance.health.sandboxes import CNI_AGENT
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import get_endpoints
+from rke2_acceptance.queries.kube.model import Reference
 from rke2_acceptance.queries.kube.services import ApiService, Service
 from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX, WORKLOAD_KINDS, DaemonSet, Job
+from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
     from rke2_acceptance.health.examination.object_reader import ObjectReader
@@ -36,6 +44,8 @@ if TYPE_CHECKING:
 
 def examine_workload(reader: ObjectReader, name: str) -> Step | None:
     """Lead to the workload's broken pods, or return why it has none."""
+    if f"/{HELM_JOB_PREFIX}" in name and (release_step := _examine_release(reader, name)):
+        return release_step
     step = Step("", (workload_cause(name),), has_failed=False, fix=CORRECT_THE_ERROR)
     pods = reader.pods_by_workload.get(name, [])
     if controller := reader.find_object(name, *WORKLOAD_KINDS):
@@ -124,6 +134,39 @@ def _examine_job(reader: ObjectReader, job: Job, pods: list[PodSummary], step: S
         step.add_messages("status", [failure.message], _format_conditions_command(job))
         step.notes.append(f"the pods of {step.label} are gone, and so are their logs")
         step.fix = ("Read the pod's log in your log collector, or while the Job next runs.",)
+
+
+@without_traceback
+def _examine_release(reader: ObjectReader, name: str) -> Step | None:
+    """Return Helm's error if the Job hides it. A Job that fails or is stuck is left to its pods."""
+    item = reader.find_object(name.replace(HELM_JOB_PREFIX, "", 1), HelmChart)
+    pods = reader.pods_by_workload.get(name, [])
+    restarts = [container.restart_count for pod in pods for container in pod.containers]
+    # A Job that hides a failure is restarted once at most.
+    if item is None or max(restarts, default=0) > 1:
+        return None
+    chart = PendingChart(Reference(item.name, item.namespace))
+    releases = read_releases(reader.ctx, [item])
+    release = releases.newest.get(chart.name)
+    has_failed = release is not None and release.has_failed(reader.ctx.now)
+    if not (has_failed or releases.unreadable):
+        return None
+    job = reader.find_object(name, Job)
+    step = Step(f"Job {name}", (workload_cause(name),), fix=CORRECT_THE_ERROR)
+    try:
+        attempt = find_failed_attempt(reader, chart.installer, job)
+    except InconclusiveError as error:
+        attempt = None
+        step.notes.append(f"the log of {step.label} was not read: {summarize_reason(error)}")
+    if attempt and (has_failed or attempt.has_exited_zero):
+        lines = reduce_pod_log(attempt.log.text.splitlines(), has_exited=True)
+        step.add_quotes(step.label, lines, chart.logs_command)
+        step.leads += follow_error(reader, step, name)
+        return step
+    if not (has_failed and job and job.complete):
+        return None
+    step.notes.append(f"no error of Helm was found in {step.label}; `helm history` shows it")
+    return step
 
 
 def _examine_missing_workload(reader: ObjectReader, name: str, step: Step) -> None:

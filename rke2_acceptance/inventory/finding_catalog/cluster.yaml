@@ -212,6 +212,19 @@ H19.incomplete:
     Correct the error in the Job's log. If its pod has not started, make sure that it can be
     scheduled and can pull its image.
 
+H19.release:
+  policy: [caused-by-waiting-chart, ended-by-chart-upgrade]
+  meaning: >-
+    Helm has failed or is stuck, so the chart is old or partly upgraded. Its Job may complete all
+    the same.
+  limit: >-
+    A first attempt may be pending for the chart's `timeout`, which is 5 minutes by default, or for
+    {transition} s while its Job runs.
+  repair: >-
+    Correct the error in the Job's log, and the Job then tries again. The controller keeps replacing
+    that Job, so reading its log may take several tries. Do not delete the HelmChart or set
+    `failurePolicy: reinstall`, because both uninstall the release.
+
 H20.claim:
   policy: [user-activity-if-pending]
   meaning: A PersistentVolumeClaim is still Pending, or has lost its volume.

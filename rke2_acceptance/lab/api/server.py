@@ -11,7 +11,7 @@ Messages follow a real v1.36.3 with `--anonymous-auth=false` (captures: kube-1.3
 import json
 import re
 from base64 import urlsafe_b64encode
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
@@ -282,7 +282,7 @@ def handle_api_request(
     client: ClientIdentity | None,
     *,
     body: bytes = b"",
-    headers: Iterable[tuple[str, str]] = (),
+    headers: Collection[tuple[str, str]] = (),
 ) -> ApiResponse:
     """Return the host's response to an API request.
 
@@ -305,7 +305,7 @@ def handle_api_request(
         if not (metrics_response or world.is_etcd_available(host)):
             return build_failure_response(504, "Timeout", TIMEOUT_MESSAGE)
         user = _get_effective_user(client, headers)
-        return (
+        response = (
             find_discovery_response(world, name)
             or _find_rbac_denial(user, method, path)
             or metrics_response
@@ -314,6 +314,22 @@ def handle_api_request(
         )
     except StatusError as error:
         return error.response
+    return _convert_for_client(response, headers)
+
+
+def _convert_for_client(response: ApiResponse, headers: Iterable[tuple[str, str]]) -> ApiResponse:
+    """Return the response, or only the metadata of its items if the client has asked for that."""
+    accept = next((value for name, value in headers if name.lower() == "accept"), "")
+    if response.status != 200 or "as=PartialObjectMetadataList" not in accept:
+        return response
+    document = response.json_body
+    version = {"apiVersion": "meta.k8s.io/v1"}
+    items = [
+        {"kind": "PartialObjectMetadata", **version, "metadata": item["metadata"]}
+        for item in document.get("items", ())
+    ]
+    head = {"kind": "PartialObjectMetadataList", **version}
+    return build_json_response(200, document | head | {"items": items or None})
 
 
 def _handle_if_review(user: User, method: str, path: str, raw_body: bytes) -> ApiResponse | None:

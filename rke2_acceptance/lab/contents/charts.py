@@ -1,5 +1,6 @@
 """The charts that RKE2 bundles, as Helm releases, HelmChart objects and installation Jobs."""
 
+from base64 import b64encode
 from collections.abc import Iterator
 from datetime import datetime
 from ipaddress import ip_network
@@ -66,7 +67,7 @@ def is_bootstrap_chart(name: str) -> bool:
 
 
 def build_chart_objects(seed: Seed, layout: Layout, created: datetime) -> Iterator[KubeObject]:
-    """Yield the HelmChart and the completed installation Job of each bundled chart."""
+    """Yield the HelmChart, the completed installation Job and the release of each bundled chart."""
     values, timestamp = _build_global_values(layout), format_timestamp(created)
     for release in list_bundled_charts(layout):
         name, job = release.name, f"helm-install-{release.name}"
@@ -76,7 +77,11 @@ def build_chart_objects(seed: Seed, layout: Layout, created: datetime) -> Iterat
         yield build_object(
             "HelmChart", SYSTEM_NAMESPACE, name, created, uid, annotations=annotations
         ) | {
-            "spec": {"bootstrap": is_bootstrap_chart(name), "set": dict(values)},
+            "spec": {
+                "bootstrap": is_bootstrap_chart(name),
+                "failurePolicy": "retry",
+                "set": dict(values),
+            },
             "status": {
                 "conditions": [
                     {"status": "True", "type": "JobCreated"},
@@ -96,6 +101,19 @@ def build_chart_objects(seed: Seed, layout: Layout, created: datetime) -> Iterat
                 "succeeded": 1,
             },
         }
+        yield build_release_record(seed, name, 1, "deployed", created)
+
+
+def build_release_record(
+    seed: Seed, chart: str, revision: int, status: str, created: datetime
+) -> KubeObject:
+    """Return the Secret in which Helm records one revision of a release."""
+    name = f"sh.helm.release.v1.{chart}.v{revision}"
+    labels = {"name": chart, "owner": "helm", "status": status, "version": str(revision)}
+    uid = seed.derive_uuid("secret", name)
+    contents = b64encode(f"the manifests and values of {name}".encode()).decode()
+    record = build_object("Secret", SYSTEM_NAMESPACE, name, created, uid, labels=labels)
+    return record | {"data": {"release": contents}, "type": "helm.sh/release.v1"}
 
 
 def _build_global_values(layout: Layout) -> dict[str, str]:

@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+import re
+from typing import ClassVar, Final
 
 from msgspec import field
 
 from rke2_acceptance.queries.kube.model import Object, Selector, Status, Struct, Time
 from rke2_acceptance.queries.kube.pod_model import ContainerSpec, Toleration
+
+_DEFAULT_HELM_TIMEOUT_SECONDS: Final = 300.0
+_SECONDS_BY_UNIT: Final = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
+_DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|h|m|s)")
+
+
+class _HelmChartSpec(Struct, frozen=True):
+    target_namespace: str = ""
+    driver: str = ""
+    timeout: str | float = ""
 
 
 class HelmChart(Object, frozen=True):
@@ -15,7 +26,25 @@ class HelmChart(Object, frozen=True):
 
     kind_name: ClassVar[str] = "HelmChart"
     path: ClassVar[str] = "/apis/helm.cattle.io/v1/helmcharts"
+    spec: _HelmChartSpec = _HelmChartSpec()
     status: Status = Status()
+
+    @property
+    def release_namespace(self) -> str:
+        """Return the namespace in which Helm keeps its records of the chart's release."""
+        return self.spec.target_namespace or self.namespace
+
+    @property
+    def release_resource(self) -> str:
+        """Return the API's name for the kind of object in which Helm keeps those records."""
+        return "configmaps" if self.spec.driver == "configmap" else "secrets"
+
+    @property
+    def timeout(self) -> float:
+        """Return the seconds that Helm waits for one operation, such as a hook."""
+        parts = _DURATION_PART.findall(str(self.spec.timeout))
+        seconds = sum(float(number) * _SECONDS_BY_UNIT[unit] for number, unit in parts)
+        return seconds or _DEFAULT_HELM_TIMEOUT_SECONDS
 
 
 class _SnapshotSpec(Struct, frozen=True):

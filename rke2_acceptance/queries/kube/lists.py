@@ -5,13 +5,14 @@ The `get_…` functions decode a list once for all checks. What they return must
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar, cast
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from urllib.parse import quote
 
 from rke2_acceptance.inventory.ownership import is_network_test_namespace
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.events import Event
-from rke2_acceptance.queries.kube.model import ObjectT, decode_page
+from rke2_acceptance.queries.kube.model import MetadataPage, ObjectT, Page, decode
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.pods import PodSummary, summarize_pods
@@ -31,6 +32,11 @@ if TYPE_CHECKING:
 PAGE_SIZE: Final = 500
 """The number of objects per page, which is kubectl's default chunk size."""
 LIST_CHANGED_MESSAGE: Final = "the list changed while it was read"
+METADATA_ONLY: Final = (
+    "Accept",
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1",
+)
+"""The header that requests only metadata. It offers no alternative that would include contents."""
 _MAX_PAGES: Final = 2000
 _LISTS: Final[dict[tuple[Result, type, object], object]] = {}
 T = TypeVar("T")
@@ -72,6 +78,12 @@ def request_list(cluster: Cluster, path: str) -> KubeGet:
     return KubeGet(f"{path}?limit={PAGE_SIZE}", cluster.limits.kubectl)
 
 
+def request_metadata_list(cluster: Cluster, path: str, label_selector: str) -> KubeGet:
+    """Return the request for the first page of a list that has only the objects' metadata."""
+    query = f"limit={PAGE_SIZE}&labelSelector={quote(label_selector, safe='')}"
+    return KubeGet(f"{path}?{query}", cluster.limits.kubectl, headers=(METADATA_ONLY,))
+
+
 def read_pages(client: Client, result: Result, kind: type[StructT]) -> Iterator[StructT]:
     """Yield the objects of a list, starting with its first page. Later pages are not cached.
 
@@ -80,15 +92,16 @@ def read_pages(client: Client, result: Result, kind: type[StructT]) -> Iterator[
     """
     first_request = cast("KubeGet", result.request)
     cursor = PageCursor(first_request.path)
+    page_type: Any = MetadataPage if first_request.headers == (METADATA_ONLY,) else Page
 
     def parse(text: str) -> list[StructT]:
-        page = decode_page(text, kind)
+        page: Page[StructT] = decode(text, page_type[kind])
         cursor.advance(page.metadata)
         return page.items
 
     yield from objects.parse_response(result, parse)
     while cursor.path:
-        request = KubeGet(cursor.path, first_request.limit)
+        request = replace(first_request, path=cursor.path)
         yield from objects.parse_response(cast("BatchClient", client).send_uncached(request), parse)
 
 

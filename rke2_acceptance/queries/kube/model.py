@@ -296,6 +296,12 @@ class Page(Struct, Generic[StructT], frozen=True):
             raise ParseError("the response is not a list")
 
 
+class MetadataPage(Page[StructT], frozen=True):
+    """A page with only the objects' metadata. The API writes its items as null if it has none."""
+
+    items: list[StructT] = field(default_factory=list)
+
+
 class _FirstPage(Struct, frozen=True):
     items: list[Struct] | None
     metadata: ListMetadata = ListMetadata()

@@ -11,7 +11,13 @@ from rke2_acceptance.components.control_plane.charts import (
     is_bundled,
     list_pending_charts,
 )
-from rke2_acceptance.inventory.text import format_count, sanitize
+from rke2_acceptance.components.control_plane.helm_releases import (
+    read_releases,
+    request_bundled_releases,
+)
+from rke2_acceptance.health.causes import workload_cause
+from rke2_acceptance.inventory.text import format_count, format_first_names, sanitize
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Level
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, request_list
@@ -54,9 +60,11 @@ def record_charts(roll: RollContext) -> Query[dict[str, dict[str, Any]]]:
 
 def check_charts(roll: RollContext) -> Query[Findings]:
     """Return a finding for each of RKE2's charts whose installation has not succeeded."""
-    charts, jobs = yield from _query_charts(roll)
+    (charts, jobs), _ = yield _query_charts(roll), request_bundled_releases(roll.cluster)
+    releases = read_releases(roll, charts.values())
     pending = {
-        str(chart.name): chart for chart in list_pending_charts(charts.values(), jobs.values())
+        str(chart.name): chart
+        for chart in list_pending_charts(charts.values(), jobs.values(), releases.newest)
     }
     roll.record_observed(
         f"The cluster has {format_count(len(charts), 'chart')} of RKE2, with "
@@ -72,6 +80,11 @@ def check_charts(roll: RollContext) -> Query[Findings]:
                 findings.append(_describe_pending(problem))
         elif is_changed and name in jobs and _is_from_before(jobs[name], record):
             findings.append(_describe_old_job(chart, jobs[name]))
+    if not findings:
+        if releases.errors:
+            raise InconclusiveError(releases.errors[0])
+        for reason, names in releases.group_unchecked().items():
+            roll.warn(f"Helm's result for {format_first_names(names, 3)} was not checked: {reason}")
     if findings and roll.state.kind is RollKind.REPLACE:
         versions = {name: node.kubelet for name, node in get_nodes(roll).items()}
         if are_servers_mixed(roll, versions):
@@ -124,10 +137,15 @@ def _get_revision(chart: HelmChart) -> str:
 
 def _was_known(roll: RollContext, chart: PendingChart, record: dict[str, Any] | None) -> bool:
     """Return whether `before` has accepted the failure, or the Job was cleaned up already then."""
-    if chart.failure is None and chart.job is None:
+    if chart.failure is None and chart.job is None and chart.release is None:
         return record is not None and not record["has_job"]
     known = roll.state.facts.get("health", {}).get("failures", ())
-    return f"H19.failed {chart.name}" in known or f"H19.incomplete {chart.installer}" in known
+    ids = (
+        f"H19.failed {chart.name}",
+        f"H19.incomplete {chart.installer}",
+        f"H19.release {chart.installer}",
+    )
+    return any(finding_id in known for finding_id in ids)
 
 
 def _is_from_before(job: Job, record: dict[str, Any]) -> bool:
@@ -138,13 +156,14 @@ def _is_from_before(job: Job, record: dict[str, Any]) -> bool:
 
 
 def _describe_pending(chart: PendingChart) -> Finding:
-    """Return the finding that a chart's Job has failed, is still running or is gone."""
-    problem = f"{chart.installer.name} has not succeeded"
+    """Return the finding that Helm or a chart's Job has failed, is still running or is gone."""
+    problem = str(chart.release or f"{chart.installer.name} has not succeeded")
     return Finding(
         f"the chart {chart.name} is not installed",
         where=str(chart.name),
         details=[excerpt(str(chart.failure)) if chart.failure else problem],
         hint=Diagnose(chart.logs_command),
+        cause=workload_cause(chart.installer),
     )
 
 

@@ -8,6 +8,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from rke2_acceptance.components.control_plane.charts import PendingChart
+from rke2_acceptance.components.control_plane.helm_releases import Release, Releases
 from rke2_acceptance.inventory.ownership import NETWORK_TEST_LABEL, NETWORK_TEST_PREFIX
 from rke2_acceptance.queries.context import VALUES
 from rke2_acceptance.queries.findings import Finding, Level
@@ -34,6 +35,7 @@ from selftests.rolls.test_store import NOW
 CHART = Reference("rke2-coredns", "kube-system")
 FAILED = PendingChart(CHART, failure="BackoffLimitExceeded")
 WITHOUT_JOB = PendingChart(CHART)
+NOT_DEPLOYED = PendingChart(CHART, release=Release(2, "failed", NOW, False, 300))
 
 
 def check_charts(monkeypatch, *, pending=None, revision="old", job_age=0, known=(), **recorded):
@@ -43,6 +45,7 @@ def check_charts(monkeypatch, *, pending=None, revision="old", job_age=0, known=
     objects = {str(CHART): MagicMock()}, {str(CHART): job}
     monkeypatch.setattr(charts, "_query_charts", build_query(objects))
     monkeypatch.setattr(charts, "list_pending_charts", lambda *_: [pending] if pending else [])
+    monkeypatch.setattr(charts, "read_releases", lambda *_: Releases())
     monkeypatch.setattr(charts, "_get_revision", lambda _: revision)
     record = {
         "revision": "old",
@@ -66,6 +69,9 @@ def check_charts(monkeypatch, *, pending=None, revision="old", job_age=0, known=
         ({"pending": WITHOUT_JOB}, "is not installed"),
         ({"pending": WITHOUT_JOB, "has_job": False}, ""),
         ({"pending": PendingChart(CHART, job="running"), "has_job": False}, "is not installed"),
+        ({"pending": NOT_DEPLOYED}, "has the status failed"),
+        ({"pending": NOT_DEPLOYED, "has_job": False}, "is not installed"),
+        ({"pending": NOT_DEPLOYED, "known": [f"H19.release {FAILED.installer}"]}, ""),
         ({"job_age": 5}, ""),
         ({"revision": "new"}, ""),
         ({"revision": "new", "job_age": 5}, "its new version has not been installed"),

@@ -248,9 +248,9 @@ def _break_workload(world: World, label: str, namespace: str) -> None:
                 store.put(item)
 
 
-@fault("chart-fails", "the Job of this chart still fails after the servers have been upgraded")
+@fault("chart-fails", "Helm cannot upgrade this chart, although its Job completes")
 def inject_chart_fails(world: World, chart: str = "rke2-traefik") -> None:
-    """Keep the chart's `helm-install` pod crash-looping once the first node has been changed."""
+    """Make each upgrade of the chart fail once the first node has been changed."""
     names = [release.name for release in list_bundled_charts(world.layout)]
     world.rolls.failing_charts.add(require_choice("chart", chart, names))
     _after_any_change(world, "", lambda: charts.rerun_chart_jobs(world, world.now()))

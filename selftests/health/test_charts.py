@@ -1,0 +1,236 @@
+"""H19 judges a chart by its newest Helm release, because the Job completes even if Helm fails."""
+
+import json
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+from rke2_acceptance.components.control_plane.helm_releases import (
+    find_newest_release,
+    read_releases,
+)
+from rke2_acceptance.health.checks import charts
+from rke2_acceptance.health.examination.helm_log import find_failed_attempt
+from rke2_acceptance.health.examination.object_reader import ContainerLog, LogIsGoneError, Usage
+from rke2_acceptance.queries.kube.custom_resources import HelmChart
+from rke2_acceptance.queries.kube.lists import METADATA_ONLY
+from rke2_acceptance.queries.kube.model import Object, Reference, decode
+from rke2_acceptance.queries.kube.pod_model import PodObject
+from rke2_acceptance.queries.kube.workloads import Job
+from rke2_acceptance.queries.requests import HttpResponse, KubeGet
+from selftests.health.cluster_changes import api_answers
+from selftests.health.harness import merge
+
+NOW = datetime(2026, 12, 1, tzinfo=UTC)
+CHART = Reference("app", "kube-system")
+INSTALLER = Reference("helm-install-app", "kube-system")
+ERROR = "Error: UPGRADE FAILED: spec.selector: Invalid value: {}: field is immutable"
+GAVE_UP = "Current release revision 2 does not match expected revision 1"
+
+
+def build_metadata(name, minutes=0, **fields):
+    created = (NOW - timedelta(minutes=minutes)).isoformat()
+    return {"name": name, "namespace": "kube-system", "creationTimestamp": created, **fields}
+
+
+def build_chart(**spec):
+    return decode(json.dumps({"metadata": build_metadata("app"), "spec": spec}), HelmChart)
+
+
+def build_record(version, status, minutes=0, name="app"):
+    labels = {"owner": "helm", "name": name, "status": status, "version": str(version)}
+    return {"metadata": build_metadata(f"{name}.v{version}", minutes, labels=labels)}
+
+
+def build_job(minutes, *, is_complete):
+    changed = (NOW - timedelta(minutes=minutes)).isoformat()
+    condition = {"type": "Complete", "status": str(is_complete), "lastTransitionTime": changed}
+    metadata = build_metadata(INSTALLER.name, minutes)
+    return decode(json.dumps({"metadata": metadata, "status": {"conditions": [condition]}}), Job)
+
+
+def build_context(*pages, status=200):
+    """Return a context whose API answers with these pages, and keeps the requests in `sent`."""
+    bodies = iter(pages)
+    ctx = MagicMock(now=NOW, is_speculative=False, sent=[])
+    ctx.limits.transition = 900
+
+    def send_one(request):
+        ctx.sent.append(request)
+        return HttpResponse(request, status, json.dumps(next(bodies)).encode(), NOW, 0.0)
+
+    ctx.client.send = lambda requests: {request: send_one(request) for request in requests}
+    ctx.client.send_uncached = send_one
+    return ctx
+
+
+def build_page(*records, token=""):
+    metadata = {"resourceVersion": "1", "continue": token}
+    # The API server writes an empty list of metadata as null.
+    return {"kind": "PartialObjectMetadataList", "metadata": metadata, "items": records or None}
+
+
+OLD_JOB = build_job(600, is_complete=True)
+DEPLOYED = build_record(9, "deployed", 600)
+CASES = {
+    "deployed": ("", OLD_JOB, {}, [DEPLOYED]),
+    "failed": ("H19.release", OLD_JOB, {}, [build_record(10, "failed"), DEPLOYED]),
+    "failed without a Job": ("H19.release", None, {}, [build_record(1, "failed")]),
+    "repaired": ("", OLD_JOB, {}, [build_record(10, "deployed"), build_record(9, "failed")]),
+    "another release": ("", OLD_JOB, {}, [DEPLOYED, build_record(10, "failed", name="app-crd")]),
+    "no number": ("", OLD_JOB, {}, [DEPLOYED, build_record("x", "failed")]),
+    "superseded": ("H19.release", OLD_JOB, {}, [build_record(1, "superseded")]),
+    "under way": ("", OLD_JOB, {}, [DEPLOYED, build_record(10, "pending-upgrade", 4)]),
+    "under way after a repair": (
+        "",
+        OLD_JOB,
+        {},
+        [build_record(8, "failed"), DEPLOYED, build_record(10, "pending-upgrade")],
+    ),
+    "retried": (
+        "H19.release",
+        build_job(0, is_complete=False),
+        {},
+        [DEPLOYED, build_record(10, "failed"), build_record(11, "pending-upgrade")],
+    ),
+    "abandoned": ("H19.release", OLD_JOB, {}, [build_record(1, "pending-install", 6)]),
+    "several slow hooks": (
+        "",
+        build_job(10, is_complete=False),
+        {},
+        [build_record(1, "pending-install", 10)],
+    ),
+    "a long timeout": (
+        "",
+        build_job(70, is_complete=False),
+        {"timeout": "1h30m0s"},
+        [build_record(1, "pending-install", 70)],
+    ),
+    "reinstalled again and again": (
+        "H19.incomplete",
+        build_job(70, is_complete=False),
+        {},
+        [build_record(1, "pending-install")],
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_the_newest_revision_decides(monkeypatch, name):
+    expected, job, spec, records = CASES[name]
+    monkeypatch.setattr(charts, "get_objects", lambda *_: [job] if job else [])
+    ctx = build_context(build_page(*records))
+    findings = charts._check_installations(ctx, [build_chart(**spec)])
+    assert " ".join(finding.code for finding in findings) == expected
+    ctx.leave_out.assert_not_called()
+
+
+def test_a_record_without_a_status_is_not_deployed():
+    record = {"metadata": {"labels": {"name": "app", "version": "1"}}}
+    release = find_newest_release(build_chart(), [decode(json.dumps(record), Object)])
+    assert release.has_failed(NOW)
+
+
+@pytest.mark.parametrize(
+    ("spec", "path"),
+    [
+        ({}, "kube-system/secrets"),
+        ({"targetNamespace": "shop"}, "shop/secrets"),
+        ({"driver": "configmap", "targetNamespace": "shop"}, "shop/configmaps"),
+    ],
+)
+def test_every_page_of_the_records_is_requested_without_contents(spec, path):
+    ctx = build_context(build_page(DEPLOYED, token="a"), build_page(build_record(10, "failed")))
+    assert read_releases(ctx, [build_chart(**spec)]).newest[CHART].status == "failed"
+    assert [request.headers for request in ctx.sent] == [(METADATA_ONLY,)] * 2
+    assert all(request.path.startswith(f"/api/v1/namespaces/{path}?") for request in ctx.sent)
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "reason"),
+    [
+        (200, build_page(), "no release was found"),
+        (403, {}, "the user may not list secrets in kube-system"),
+        (406, {}, "the server cannot list secrets without their contents"),
+        (500, {"message": "no matching key was found"}, "the API server cannot decrypt secrets"),
+    ],
+)
+def test_a_release_that_cannot_be_read_is_not_checked(monkeypatch, status, body, reason):
+    monkeypatch.setattr(charts, "get_objects", lambda *_: [OLD_JOB])
+    ctx = build_context(body, status=status)
+    assert not list(charts._check_installations(ctx, [build_chart()]))
+    ctx.leave_out.assert_called_once_with("Helm's result for app", reason)
+
+
+def build_pod(uid, exit_code=None, minutes=0):
+    state = {"running": {}} if exit_code is None else {"terminated": {"exitCode": exit_code}}
+    status = {"containerStatuses": [{"name": "helm", "state": state}]}
+    document = {"metadata": build_metadata(uid, minutes, uid=uid), "status": status}
+    return decode(json.dumps(document), PodObject)
+
+
+def build_reader(pod_lists, logs):
+    """Return a reader that gives these answers in turn, and then repeats the last list of pods."""
+    usage = Usage()
+
+    def pause(seconds):
+        usage.seconds += seconds
+
+    answers = [ContainerLog(log, "") if isinstance(log, str) else log for log in logs]
+    return SimpleNamespace(
+        ctx=SimpleNamespace(now=NOW),
+        usage=usage,
+        pause=pause,
+        read_job_pods=lambda _: pod_lists.pop(0) if pod_lists[1:] else pod_lists[0],
+        read_log=MagicMock(side_effect=answers),
+    )
+
+
+def test_the_error_is_found_although_the_job_keeps_being_replaced():
+    pods = [[build_pod("a", 0)], [], [build_pod("b")], [build_pod("b", 0)], [build_pod("c", 0)]]
+    reader = build_reader(pods, [GAVE_UP, GAVE_UP, LogIsGoneError(), ERROR])
+    attempt = find_failed_attempt(reader, INSTALLER, None)
+    assert (attempt.log.text, attempt.has_exited_zero) == (ERROR, True)
+
+
+@pytest.mark.parametrize(
+    ("pods", "waits"),
+    [
+        ([build_pod("succeeded", 0)], False),
+        ([build_pod("stuck", minutes=10)], False),
+        ([], False),
+        ([build_pod("running")], True),
+    ],
+)
+def test_only_a_running_attempt_is_waited_for_and_only_briefly(pods, waits):
+    reader = build_reader([pods], ["Error: release: not found\nSTATUS: deployed"])
+    assert find_failed_attempt(reader, INSTALLER, OLD_JOB) is None
+    assert bool(reader.usage.seconds) is waits
+
+
+@pytest.mark.parametrize(("exit_code", "codes"), [(0, ["H19.release"]), (1, [])])
+def test_without_the_release_a_new_job_is_judged_by_its_log(monkeypatch, exit_code, codes):
+    reader = build_reader([[build_pod("a", exit_code)]], [ERROR])
+    target = "rke2_acceptance.health.examination.object_reader.ObjectReader"
+    monkeypatch.setattr(target, lambda _: reader)
+    findings = charts._check_logs(build_context(), [CHART], [build_job(0, is_complete=True)])
+    assert [finding.code for finding in findings] == codes
+
+
+@pytest.mark.thorough
+def test_the_releases_need_no_request_after_the_batch(lab):
+    record = build_record(2, "failed", name="rke2-coredns")
+    labels = {"metadata": {"labels": record["metadata"]["labels"]}}
+    result = lab.run("H19", merge("Secret", labels, namespace="kube-system", name="v2"), batch=True)
+    assert result.levels == {"H19.release kube-system/helm-install-rke2-coredns": "FAIL"}
+    assert {request for request in lab.requests if isinstance(request, KubeGet)} <= lab.batched
+
+
+@pytest.mark.thorough
+def test_a_failed_list_is_unknown_and_its_advice_prints_no_contents(lab):
+    result = lab.run("H19", api_answers("secrets", "broken", 500))
+    assert result.verdict == "UNKNOWN"
+    assert "kubectl -n kube-system get --selector=owner=helm secrets" in result.text
+    assert "--raw" not in result.text

@@ -61,12 +61,14 @@ class ExpectedCard:
         culprits: The nodes or objects that the headline must name, before any other node.
         cause: A regular expression that the card's explanation must match.
         evidence: A regular expression that the output of every `diagnose` command must match.
+        attempts: How often such a command may be repeated, if its evidence comes and goes.
     """
 
     command: str
     culprits: tuple[str, ...]
     cause: str
     evidence: str
+    attempts: int = 1
 
     def check_card(self, card: Card) -> list[str]:
         """Return a message for each way in which the card differs from this one."""

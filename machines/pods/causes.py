@@ -95,7 +95,10 @@ def require_first_card(
     card = parse_first_card(console)
     problems = expected.check_card(card)
     for number, (host, command) in enumerate(card.list_diagnose_commands(), start=1):
-        output = (run or _run_as_ssh_user)(host, command)
+        for _ in range(expected.attempts):
+            output = (run or _run_as_ssh_user)(host, command)
+            if re.search(expected.evidence, output):
+                break
         path = directory / f"diagnose-{number}.txt"
         path.write_text(f"{host}$ {command}\n{output}")
         if not re.search(expected.evidence, output):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import Final
 
 from machines import topology
@@ -11,6 +12,8 @@ from machines.pods.cards import ExpectedCard
 
 _AGENT: Final = (faults.AGENT.name,)
 _SERVER: Final = (faults.SERVER.name,)
+HELM_LOG_ATTEMPTS: Final = 200
+"""helm-controller keeps replacing the Job of a failed release, so its log is often not there."""
 
 
 def _expect_error(culprit: str, error: str) -> ExpectedCard:
@@ -39,7 +42,10 @@ WORKLOAD_CARDS: Final = {
     "corefile-syntax-error": _expect_error(
         workload_faults.COREDNS, f"Unknown directive '{workload_faults.MISSPELLED_DIRECTIVE}'"
     ),
-    "chart-bad-values": _expect_error(workload_faults.CHART, workload_faults.INVALID_ADDRESS),
+    "chart-bad-values": replace(
+        _expect_error(workload_faults.CHART, workload_faults.INVALID_ADDRESS),
+        attempts=HELM_LOG_ATTEMPTS,
+    ),
 }
 """The cards of the faults whose cause can be read through the API alone."""
 

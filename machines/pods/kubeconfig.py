@@ -49,7 +49,7 @@ _AUDIT_POLICY: Final = {
 def verify_roles(directory: Path, step: Step) -> None:
     """Run health on the healthy cluster with the example role, and with the role `view`."""
     with step("real pods: health passes with only the read-only role"):
-        result = _run_health(directory, _write_reader_kubeconfig(), "--json")
+        result = run_health_as_reader(directory, "--json")
         document = json.loads(result.stdout or "{}")
         statuses = {check["status"] for check in document.get("checks", ())}
         if result.returncode or not statuses or not statuses <= {"PASS", "WARN"}:
@@ -75,6 +75,11 @@ def verify_kubeconfig(directory: Path, step: Step) -> None:
             _require_only_reads()
 
 
+def run_health_as_reader(directory: Path, *options: str) -> subprocess.CompletedProcess[str]:
+    """Run health with a kubeconfig that has only the example role."""
+    return _run_health(directory, _write_reader_kubeconfig(), *options)
+
+
 def _require_cause(directory: Path, kubeconfig: Path) -> None:
     """Require the card that health gives over SSH for the fault that the directory is named for."""
     inventory = health.write_health_inventory({"transition": causes.GRACE_PERIOD_SECONDS})
@@ -95,14 +100,15 @@ def _require_missing_rules(console: str) -> None:
 
 
 def _require_only_reads() -> None:
-    """Require that the suite's audited requests are all reads, and that none was for a Secret."""
+    """Require that the suite's audited requests are all reads, and that none got a Secret."""
     log = _SERVER.check_output("sh", "-c", "cat /var/log/pods/kube-system_kube-apiserver-*/*/*.log")
     events = [json.loads(text) for text in re.findall(r'(?m)(\{"kind":"Event".*)$', log)]
     own = [event for event in events if event["userAgent"] == "rke2-acceptance"]
     unexpected = [
         f"{event['verb']} {event['requestURI']}"
         for event in own
-        if event["verb"] not in {"get", "list"} or "/secrets" in event["requestURI"]
+        if event["verb"] not in {"get", "list"}
+        or ("/secrets" in event["requestURI"] and event["responseStatus"]["code"] != 403)
     ]
     if unexpected or not own:
         raise UnexpectedResultError(f"{len(own)} audited requests, among them {unexpected}")

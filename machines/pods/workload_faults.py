@@ -26,7 +26,6 @@ MISSING_SECRET: Final = "storage-login"
 
 _IN_SYSTEM_NAMESPACE: Final = "--namespace=kube-system"
 _DNS_PODS: Final = "--selector=k8s-app=kube-dns"
-_INSTALLER_PODS: Final = f"--selector=job-name=helm-install-{CHART}"
 _ENFORCE_LABEL: Final = "pod-security.kubernetes.io/enforce"
 _TIMEOUT_SECONDS: Final = 180.0
 
@@ -146,21 +145,41 @@ def _repair_corefile() -> None:
     _wait_for_dns_pods()
 
 
-def _set_bad_chart_values() -> None:
-    """Give CoreDNS's chart an invalid address, and wait until its Helm job is crash-looping."""
+def set_chart_values(values: dict[str, Any]) -> None:
+    """Give CoreDNS's chart these values, which makes helm-controller run a new job."""
     config = {
         "apiVersion": "helm.cattle.io/v1",
         "kind": "HelmChartConfig",
         "metadata": {"name": CHART},
-        "spec": {"valuesContent": json.dumps({"global": {"clusterDNS": INVALID_ADDRESS}})},
+        # The default policy of a HelmChartConfig may replace that of its chart.
+        "spec": {"failurePolicy": "retry", "valuesContent": json.dumps(values)},
     }
-    _kubectl("create", "--filename=-", stdin=json.dumps(config))
-    _wait_for_text("CrashLoopBackOff", "pods", _INSTALLER_PODS)
+    _kubectl("apply", "--filename=-", stdin=json.dumps(config))
 
 
-def _remove_bad_chart_values() -> None:
-    """Delete the values, which makes helm-controller run a new job."""
+def remove_chart_values() -> None:
+    """Delete the values, and wait until Helm has deployed the chart without them."""
     _kubectl("delete", "helmchartconfig", CHART, "--ignore-not-found")
+    wait_for_release("deployed")
+
+
+def wait_for_release(status: str) -> None:
+    """Wait until the newest revision of CoreDNS's release has this status."""
+
+    def check() -> list[str]:
+        selector = f"--selector=owner=helm,name={CHART}"
+        records = list_objects("secrets", _IN_SYSTEM_NAMESPACE, selector)
+        labels = [record["metadata"]["labels"] for record in records]
+        newest = max(labels, key=lambda item: int(item["version"]))
+        return [] if newest["status"] == status else [f"the release is {newest['status']}"]
+
+    workers.wait_until_passing(check, _TIMEOUT_SECONDS)
+
+
+def _set_bad_chart_values() -> None:
+    """Give CoreDNS's chart an invalid address, and wait until Helm has failed to apply it."""
+    set_chart_values({"global": {"clusterDNS": INVALID_ADDRESS}})
+    wait_for_release("failed")
 
 
 WORKLOAD_FAULTS: Final = (
@@ -198,6 +217,6 @@ WORKLOAD_FAULTS: Final = (
         "chart-bad-values",
         "a HelmChartConfig gives CoreDNS's Service an invalid address",
         _set_bad_chart_values,
-        _remove_bad_chart_values,
+        remove_chart_values,
     ),
 )

@@ -129,6 +129,7 @@ class RealRuntime:
                 "spec": {
                     "bootstrap": True,
                     "chartContent": base64.b64encode(archive.read_bytes()).decode(),
+                    "failurePolicy": "retry",
                     "valuesContent": json.dumps({"global": values}),
                 },
             }

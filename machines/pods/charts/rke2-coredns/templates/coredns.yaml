@@ -48,10 +48,10 @@ metadata:
 spec:
   replicas: 2
   selector:
-    matchLabels: {k8s-app: kube-dns}
+    matchLabels: {k8s-app: {{ .Values.selector | default "kube-dns" }}}
   template:
     metadata:
-      labels: {k8s-app: kube-dns}
+      labels: {k8s-app: {{ .Values.selector | default "kube-dns" }}}
     spec:
       serviceAccountName: coredns
       priorityClassName: system-cluster-critical

@@ -126,5 +126,5 @@ def _join_server(world: World, host: Host, join_index: int) -> None:
     host.files.update_entry(f"{host.data_dir}/server", created=started.timestamp())
     for member in world.etcd[0].members:
         if member.node == host.name:
-            membership.create_database(host, world.etcd[0], member)
+            membership.create_database(world, host, world.etcd[0], member)
     journal.write_startup_journal(world, host, since)

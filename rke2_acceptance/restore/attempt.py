@@ -22,7 +22,7 @@ _ATTEMPT_FILE: Final = "attempt.json"
 _SHARED_FIELDS: Final = (
     *("revision", "began_by", "snapshot_name", "nodes", "uid", "off", "destroyed", "accepted"),
     *("baselines", "follows_manual_reset", "outdated_hashes", "plans", "removed_nodes"),
-    *("step_number", "step_title", "had_quorum", "is_over"),
+    *("step_number", "step_title", "had_quorum", "is_over", "database_indexes"),
 )
 
 
@@ -58,6 +58,8 @@ class Attempt(msgspec.Struct, kw_only=True):
         destroyed: The same for those of them that are attested as destroyed.
         accepted: The same for each risk that was accepted.
         baselines: For each server, how it was when the attempt first saw it.
+        database_indexes: With `--keep-data`, the `consistent_index` that `before` read in each
+            server's database. The snapshot is the database of `server` at that index.
         had_quorum: Whether any API server was ready when the attempt began.
         follows_manual_reset: Whether etcd was reset by hand during a restore that this replaces.
         step_number: How many different actions `next` has printed. `step_title` is the last one's.
@@ -99,6 +101,7 @@ class Attempt(msgspec.Struct, kw_only=True):
     destroyed: dict[str, str] = {}
     accepted: dict[str, str] = {}
     baselines: dict[str, Baseline] = {}
+    database_indexes: dict[str, int] = {}
     had_quorum: bool = False
     follows_manual_reset: bool = False
     step_number: int = 0
@@ -113,6 +116,11 @@ class Attempt(msgspec.Struct, kw_only=True):
     def kind(self) -> str:
         """Return `rollback` or `restore`, which selects among the gates."""
         return "rollback" if self.version else "restore"
+
+    @property
+    def keeps_data(self) -> bool:
+        """Return whether the snapshot was made from the database of a surviving server."""
+        return bool(self.database_indexes)
 
     def accepts(self, risk: str, node: str) -> bool:
         """Return whether the risk was accepted for this node, or for all of them."""

@@ -67,6 +67,7 @@ def _take_over(ctx: RestoreContext, attempt_id: str) -> None:
     """Adopt the decisions of an open restore. A later gate refuses any other restore than that."""
     attempt = ctx.attempt
     names = attempt.nodes
+    ctx.run.taken_over_id = attempt_id
     takeover.adopt_decisions(ctx, attempt_id)
     attempt.nodes = tuple(dict.fromkeys([*names, *attempt.nodes]))
     attempt.is_over = False

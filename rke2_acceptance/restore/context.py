@@ -19,6 +19,8 @@ from rke2_acceptance.queries.prefetch import RefreshingClient
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.conditions import format_acceptance_hint
 from rke2_acceptance.restore.observation import RestoreObserver
+from rke2_acceptance.restore.positions import read_positions
+from rke2_acceptance.restore.survivors import is_comparison_due
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -44,6 +46,7 @@ class RestoreRequest:
     snapshot: str = ""
     token_file: Path | None = None
     server: str = ""
+    keeps_data: bool = False
     is_rollback: bool = False
     version: str = ""
     installer: Path | None = None
@@ -68,6 +71,7 @@ class RestoreRun:
         format_command: Returns the command line of a step, for the same cluster.
         download_directory: Where a snapshot that is only on a host is to be copied.
         attempt: The stored attempt, or during `before` the one that its gates are filling in.
+        taken_over_id: The open restore whose decisions `before` has adopted.
         settled: In a takeover, the gates of `before` that are past asking, and who passed them.
         roll_digest: In a rollback, the SHA-256 that the roll has recorded for its snapshot.
     """
@@ -86,6 +90,7 @@ class RestoreRun:
     attempt: Attempt = field(default_factory=Attempt)
     observation: Observation | None = None
     verification: Verification = field(default_factory=Verification)
+    taken_over_id: str = ""
     settled: Mapping[str, str] = field(default_factory=dict)
     roll_digest: str = ""
 
@@ -121,8 +126,11 @@ class RestoreContext(Context):
         """Observe the nodes again."""
         client = PathLookupClient(self.cluster, RefreshingClient(self.run.client))
         observer = RestoreObserver(self.cluster, client)
-        self.run.observation = observer.observe(self.attempt, needs_agents=self.request.is_rollback)
-        return self.run.observation
+        observation = observer.observe(self.attempt, needs_agents=self.request.is_rollback)
+        if is_comparison_due(self.attempt, observation):
+            observation = read_positions(self.cluster, client, observation)
+        self.run.observation = observation
+        return observation
 
     def require_unless_accepted(self, *checks: Check | Iterable[str]) -> None:
         """Raise like `require`, but let the restore go on if an operator accepts this gate.

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.killall import check_killall_is_safe
 from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.restore import baselines, conditions, rollback, settings
+from rke2_acceptance.restore import baselines, conditions, rollback, settings, survivors
 from rke2_acceptance.restore.actions import (
     Action,
     Decision,
@@ -122,6 +122,7 @@ class _Restore:
             return
         yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
         yield build_stop(baselines.check_databases_exist(self.attempt, self.observation.servers))
+        yield build_stop(survivors.check_quorum_stays_lost(self.attempt, self.observation))
         yield build_stop(self._check_authorized())
         if "off-majority" not in self.attempt.accepted:
             yield build_stop(
@@ -137,6 +138,7 @@ class _Restore:
         if self.attempt.version:
             yield from rollback.list_drains(self.attempt, self.observation)
         yield from self._stop_nodes()
+        yield build_stop(survivors.check_copy_is_current(self.attempt, self.observation))
         yield self._save_databases()
         yield from self._prepare_stopped_nodes()
         note = "From here on there is no way back. `restore next` waits for the result."

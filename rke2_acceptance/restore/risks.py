@@ -3,7 +3,7 @@
 from typing import Final
 
 RISKS_BY_STEP: Final = {
-    "before": ("volumes", "undrained", "unstaged"),
+    "before": ("volumes", "undrained", "unstaged", "newer-data"),
     "next": (
         *("quorum", "regained-quorum", "off-majority", "volumes", "killall", "unsaved"),
         *("undrained", "unstaged", "normal-start", "stale-caches", "vanished"),

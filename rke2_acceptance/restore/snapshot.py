@@ -17,9 +17,11 @@ from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.inventory.text import format_age, quote_argument, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Level, require_no_findings
+from rke2_acceptance.restore import keep_data
 from rke2_acceptance.restore.lost_pods import describe_lost_pods
 from rke2_acceptance.restore.rolls import find_latest_upgrade
 from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource
+from rke2_acceptance.restore.survivors import list_servers_with_quorum, list_survivors
 from rke2_acceptance.rolls.checks.snapshots import WORKSTATION
 
 if TYPE_CHECKING:
@@ -31,14 +33,23 @@ if TYPE_CHECKING:
 
 def check_snapshot_restorable(ctx: RestoreContext) -> Iterator[Finding]:
     """Verify the snapshot with the token, and yield the findings that nobody can accept."""
+    assert ctx.request.token_file is not None
+    if ctx.request.keeps_data:
+        token = read_saved_token(ctx.request.token_file)
+        findings = _check_file(ctx, keep_data.obtain_copy(ctx), token)
+        ctx.require(keep_data.describe_defect(ctx, finding) for finding in findings)
+        keep_data.require_copy_is_newest(ctx, token)
+        return
     name = ctx.request.snapshot or _get_roll_snapshot(ctx)
     source = _create_finder(ctx).locate(name, ctx.run.roll_digest)
     if source is None or source.remote:
         yield _describe_missing_file(ctx, name, source)
         return
-    path = source.path
-    assert ctx.request.token_file is not None
-    token = read_saved_token(ctx.request.token_file)
+    yield from _check_file(ctx, source.path, read_saved_token(ctx.request.token_file))
+
+
+def _check_file(ctx: RestoreContext, path: Path, token: SavedToken) -> Iterator[Finding]:
+    """Verify a file on the workstation, and make it the attempt's snapshot."""
     verification = verify_snapshot(path, token, ctx.run.progress)
     ctx.run.verification = verification
     if verification.digest is None or verification.contents is None:
@@ -206,13 +217,17 @@ def check_losses_known(ctx: RestoreContext) -> Iterator[Finding]:
             ctx.show("loss", losses.describe())
             return
     volumes = "A restore does not roll back the contents of volumes."
-    ctx.show("loss", ["Everything that was written to the API since the snapshot.", volumes])
-    survivors = [state.name for state in ctx.observation.servers if state.has_database]
+    if ctx.attempt.keeps_data:
+        ctx.show("loss", [keep_data.describe_loss(ctx)])
+    else:
+        ctx.show("loss", ["Everything that was written to the API since the snapshot.", volumes])
+    survivors = [state.name for state in list_survivors(ctx.observation)]
     # In a late takeover, that database may be the restored one.
-    if survivors and not ctx.run.settled:
+    can_keep_data = survivors and not list_servers_with_quorum(ctx.observation)
+    if can_keep_data and not (ctx.run.settled or ctx.attempt.keeps_data):
         alternative = (
-            f"The database on {', '.join(survivors)} may be newer than the snapshot. A reset "
-            "without a snapshot would keep it; see RKE2's manual. This command does not gate that."
+            f"The database on {', '.join(survivors)} may be newer than the snapshot. "
+            "To keep its data, replace --snapshot with --keep-data."
         )
         ctx.show("note", [alternative])
     observed = "what the restore would lose cannot be listed, because no API server lists it"

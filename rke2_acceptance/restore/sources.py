@@ -64,7 +64,7 @@ class SnapshotFinder:
         for path in list_numbered_paths(self.download_directory / base_name):
             if not os.path.lexists(path):
                 break
-            if _compute_sha256(path) in digests:
+            if compute_sha256(path) in digests:
                 return SnapshotSource(path)
         return SnapshotSource(path, remote[0]) if remote else None
 
@@ -121,7 +121,7 @@ def list_numbered_paths(path: Path) -> Iterator[Path]:
         yield path.with_name(f"{path.stem}-{number}{path.suffix}")
 
 
-def _compute_sha256(path: Path) -> str:
+def compute_sha256(path: Path) -> str:
     """Return the digest of a regular file, or "" if it cannot be read."""
     with suppress(OSError):
         if path.is_file():

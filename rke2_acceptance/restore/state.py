@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
+    from rke2_acceptance.components.backup.member_database import DatabasePosition
     from rke2_acceptance.components.nodes.api import Readyz
     from rke2_acceptance.components.nodes.setting_values import TokenDigest
     from rke2_acceptance.inventory.cluster import Node
@@ -250,6 +251,8 @@ class Observation:
         saved: The servers whose archive is on the workstation, with the digest that they report.
         reset: The result of the reset, from its end until its server is started.
         objects: None until the restored API has answered.
+        positions: How far each server's database has come. Only `--keep-data` reads that.
+        unreadable_databases: For each database whose position could not be read, the reason.
     """
 
     now: datetime
@@ -261,6 +264,8 @@ class Observation:
     objects: RestoredObjects | None = None
     unreachable_agents: Mapping[str, str] = field(default_factory=dict)
     registration: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    positions: Mapping[str, DatabasePosition] = field(default_factory=dict)
+    unreadable_databases: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def servers(self) -> list[NodeState]:

@@ -284,7 +284,7 @@ def _show_takeover(ctx: RestoreContext) -> None:
     who = f" ({attempt.began_by})" if attempt.began_by else ""
     ctx.conclude(f"A colleague{who} has begun the restore {attempt.id}, and it is still open.")
     options = [
-        f"--snapshot={attempt.snapshot_name or 'FILE'}",
+        "--keep-data" if attempt.keeps_data else f"--snapshot={attempt.snapshot_name or 'FILE'}",
         f"--server={attempt.server}",
         *(["--rollback", f"--to={attempt.version}"] if attempt.version else []),
         "--authorize=NAME",

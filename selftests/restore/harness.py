@@ -99,6 +99,12 @@ class LabClient:
         response = handle_api_request(world, server, "GET", request.path, identity)
         return HttpResponse(request, response.status, response.body.encode(), now, 0)
 
+    def download(self, request, on_data):
+        result = self.send_uncached(request)
+        if isinstance(result, CommandResult):
+            on_data(result.stdout)
+        return result
+
     def drop_repeated_evidence(self):
         """No evidence is kept."""
 

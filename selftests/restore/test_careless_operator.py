@@ -18,9 +18,9 @@ SEEDS = range(int(os.environ.get("RESTORE_SEEDS", "4")))
 
 
 def list_databases(world):
-    """Return the content of every etcd database on the servers, wherever it was moved."""
+    """Return every etcd database on the servers, wherever it was moved."""
     return {
-        host.files.read(path)
+        host.files.get_entry(path).content
         for host in world.control_planes
         for path in host.files.walk(SERVER_DIR)
         if path.endswith("member/snap/db")

@@ -87,6 +87,23 @@ def test_before_passes_at_the_second_call_and_a_colleague_takes_over(operator):
     assert third.follow(third.start("restore", "abandon")).status == 0
 
 
+def test_the_survivors_data_is_offered_before_a_snapshot_and_can_be_taken_over(operator):
+    snapshot = operator.save_snapshot()
+    operator.lab.plant({"node-dead": "server-1"}, {"node-dead": "server-3"})
+    refusal = operator.start("restore", "before")
+    advice = " ".join(refusal.screen.split())
+    assert advice.index("members back") < advice.index("--keep-data") < advice.index(snapshot)
+    passed = operator.follow(refusal)
+    assert passed.status == 0
+    assert f"kept-data-{SURVIVOR}-" in passed.text
+    action = operator.run(re.search(r"rke2-acceptance restore next.*", passed.text)[0])
+    operator.run(re.search(r"bash .*", action.text)[0])
+
+    colleague = Operator(operator.lab, "second")
+    taken_over = colleague.follow(colleague.start("restore", "before"))
+    assert re.search(r"Its id is [\w-]+", passed.text)[0] in taken_over.text
+
+
 def test_init_drafts_and_gives_another_machine_no_sudo_until_it_is_confirmed(operator):
     snapshot = operator.save_snapshot()
     operator.on("server-3", f"echo {'a' * 32} > /etc/machine-id")
@@ -96,7 +113,7 @@ def test_init_drafts_and_gives_another_machine_no_sudo_until_it_is_confirmed(ope
     assert drafted.status == 1
     refusal = operator.run("rke2-acceptance restore before --inventory=cluster.yaml --reports=.")
     assert snapshot in refusal.screen
-    for option in ("--snapshot=SNAPSHOT", "--server=server-2", "--token-file=", '--off="server-1'):
+    for option in ("--keep-data", "--token-file=", '--off="server-1'):
         assert option in refusal.screen.strip().splitlines()[-1]
     assert "sudo" not in "".join(operator.lab.list_commands("server-3")[earlier:])
 

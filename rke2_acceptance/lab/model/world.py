@@ -237,6 +237,7 @@ class World:
             for host in self.control_planes
             if "etcd" in host.processes and host.link is LinkState.UP
         )
+        cluster.update_final_states(self.objects if cluster.objects is None else cluster.objects)
         return cluster
 
     def get_cluster_store(self, cluster: EtcdCluster) -> ObjectStore:

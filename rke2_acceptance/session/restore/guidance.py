@@ -22,6 +22,7 @@ from rke2_acceptance.queries.findings import split_into_findings
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.observation import RestoreObserver
 from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource, list_numbered_paths
+from rke2_acceptance.restore.survivors import list_servers_with_quorum, list_survivors
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.restore import target
@@ -52,9 +53,8 @@ def require_ready_to_begin(
 ) -> None:
     """Raise `UsageError` if an option is missing, or if the operator must confirm a draft."""
     has_snapshot = request.snapshot or request.is_rollback
-    is_complete = request.step != "before" or all(
-        [has_snapshot, request.server, request.token_file]
-    )
+    has_source = request.keeps_data or (has_snapshot and request.server)
+    is_complete = request.step != "before" or (has_source and request.token_file)
     if is_complete and not (stored and _needs_confirmation(request, stored)):
         return
     live = LiveLine()
@@ -101,6 +101,19 @@ class _Guidance:
         self._lines = [f"restore {request.step} cannot begin yet. Nothing was changed."]
         self._commands: list[str] = []
         self._open = _find_open_restore(self._observation.servers)
+        self._has_quorum = bool(list_servers_with_quorum(self._observation))
+        self._survivors = [state.name for state in list_survivors(self._observation)]
+        self._keeps_data = self._should_keep_data()
+
+    def _should_keep_data(self) -> bool:
+        """Return whether the last command has `--keep-data`, which comes before any snapshot."""
+        request = self._request
+        if request.keeps_data or request.snapshot or request.is_rollback:
+            return request.keeps_data
+        if self._open and not request.replaced:
+            states = self._observation.list_marked(self._open.id, "record")
+            return any(state.shared.keeps_data for state in states if state.shared)
+        return bool(self._survivors) and not self._has_quorum
 
     def format(self, stored: StoredDraft | None) -> str:
         """Return the whole message."""
@@ -108,6 +121,8 @@ class _Guidance:
         if stored:
             target_options = self._explain_draft(stored)
         if self._request.step == "before":
+            if not self._open or self._request.replaced:
+                self._advise_on_lost_quorum()
             self._complete_server()
             self._complete_snapshot()
             self._complete_token()
@@ -151,6 +166,29 @@ class _Guidance:
         )
         return target.list_target_options(self._config, stored.path)
 
+    def _advise_on_lost_quorum(self) -> None:
+        """Name the ways out of a lost quorum, beginning with the one that loses least."""
+        if self._has_quorum or not self._observation.servers:
+            return
+        self._explain(
+            "etcd has no quorum. First try to bring a majority of its members back, which loses "
+            "nothing and needs no restore."
+        )
+        if not self._survivors or self._request.is_rollback:
+            return
+        survivors = ", ".join(self._survivors)
+        if self._keeps_data:
+            self._explain(
+                f"If they are lost for good, keep the data that has survived on {survivors}. The "
+                "last command does that with --keep-data, which verifies the newest database and "
+                "restores it. Only writes that this database lacks are lost."
+            )
+        else:
+            self._explain(
+                f"If they are lost for good, the data on {survivors} may be newer than the "
+                "snapshot. To keep it, replace --snapshot with --keep-data in the last command."
+            )
+
     def _complete_server(self) -> None:
         """Name the server of an open restore, or else the default one, or ask for one."""
         if self._open and not self._request.replaced:
@@ -161,6 +199,9 @@ class _Guidance:
             if self._open.version:
                 self._options.setdefault("--rollback", True)
                 self._options.setdefault("--to", self._open.version)
+        elif self._keeps_data:
+            # Unless the operator has named a server, the newest database decides.
+            return
         elif self._request.server:
             self._options["--server"] = self._request.server
         else:
@@ -178,6 +219,16 @@ class _Guidance:
             self._observation.servers,
             target.get_download_directory(self._config),
         )
+        if self._keeps_data:
+            self._options["--keep-data"] = True
+            if not (self._request.keeps_data or self._open):
+                heading, *rows = finder.describe_available()
+                self._explain(
+                    "A snapshot loses every write since it was taken. If you need one because the "
+                    f"data is damaged, replace --keep-data with --snapshot and its name. {heading}",
+                    *rows,
+                )
+            return
         source = (finder.locate(name) if name else None) or self._locate_uploaded_snapshot(finder)
         if source and (file := source.remote):
             self._fetch(
@@ -208,7 +259,8 @@ class _Guidance:
             return
         # The name is not repeated, because it is the token itself if that was passed by mistake.
         problem = "The token's file does not exist." if given else "--token-file is missing."
-        problem += " A restore needs the server token of the snapshot's time."
+        time = "" if self._keeps_data else " of the snapshot's time"
+        problem += f" A restore needs the server token{time}."
         server = self._find_server_with_token()
         if server is None:
             self._explain(f"{problem} No server that has answered has one, so use your saved copy.")
@@ -258,9 +310,9 @@ class _Guidance:
             self._add_statements("--accept", ["off-majority"])
         risks = [name for name in ("quorum", "loss") if name not in request.accepted]
         if risks and not any(state.is_api_ready for state in self._observation.servers):
+            loss = "that the database lacks" if self._keeps_data else "since the snapshot"
             self._explain(
-                "No API server is ready. If you can bring a majority of the servers back, do that "
-                "instead. With --accept, you accept losing every write since the snapshot."
+                f"No API server is ready. With --accept, you accept losing every write {loss}."
             )
             self._add_statements("--accept", risks)
 

@@ -6,6 +6,11 @@ from typing import Any, Final
 
 RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "--snapshot": {"metavar": "FILE", "help": "the snapshot to restore, or its name on a server"},
+    "--keep-data": {
+        "action": "store_true",
+        "default": None,
+        "help": "if quorum is lost for good: restore the newest database of the surviving servers",
+    },
     "--server": {"metavar": "NODE", "help": "the server to restore on (default: that of --ssh)"},
     "--rollback": {
         "action": "store_true",
@@ -41,8 +46,9 @@ RESTORE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
 """The options that only a restore has. It shares the others with rolls."""
 OPTIONS_BY_STEP: Final = {
     "before": (
-        *("--snapshot", "--token-file", "--server", "--rollback", "--to", "--installer"),
-        *("--artifacts", "--save-to", "--accept", "--off", "--back", "--destroyed", "--replace"),
+        *("--snapshot", "--keep-data", "--token-file", "--server", "--rollback", "--to"),
+        *("--installer", "--artifacts", "--save-to", "--accept", "--off", "--back"),
+        *("--destroyed", "--replace"),
     ),
     "next": ("--accept", "--off", "--back", "--destroyed", "--no-wait"),
     "status": (),

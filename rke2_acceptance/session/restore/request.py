@@ -38,6 +38,7 @@ def parse_request(config: pytest.Config, step: str, cluster: Cluster) -> Restore
         snapshot=given.get("--snapshot", ""),
         token_file=_parse_path(given.get("--token-file")) or cluster.controller.get("node_token"),
         server=_find_node(cluster, given["--server"]) if "--server" in given else "",
+        keeps_data="--keep-data" in given,
         is_rollback="--rollback" in given,
         version=given.get("--to", ""),
         installer=_parse_path(given.get("--installer")),
@@ -120,6 +121,11 @@ def _choose_server(request: RestoreRequest, cluster: Cluster) -> str:
     """Return the named server, or else that of `--ssh` or the only one, or "" if there is none."""
     absent = {*request.off, *request.destroyed}
     servers = [node.name for node in cluster.etcd_nodes if node.name not in absent]
+    if request.keeps_data:
+        if request.server and request.server not in servers:
+            raise pytest.UsageError(f"--server: {request.server} is off, or does not run etcd")
+        # Without the option, the databases decide.
+        return request.server
     if request.server:
         return request.server if request.server in servers else ""
     if cluster.discovered and cluster.admin_host in servers:
@@ -128,7 +134,9 @@ def _choose_server(request: RestoreRequest, cluster: Cluster) -> str:
 
 
 def _require_consistent(request: RestoreRequest) -> None:
-    """Raise `UsageError` if the options of a rollback are invalid, or are given without one."""
+    """Raise `UsageError` if the options contradict each other, or a rollback's are invalid."""
+    if request.keeps_data and (request.snapshot or request.is_rollback):
+        raise pytest.UsageError("--keep-data cannot be combined with a snapshot or --rollback")
     if (request.version or request.installer) and not request.is_rollback:
         raise pytest.UsageError("--to and --installer need --rollback")
     if request.artifacts and not request.is_rollback:

@@ -1,11 +1,21 @@
 """The lab's model of etcd: members, liveness, quorum and separate clusters."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from rke2_acceptance.inventory.access import Endpoint
-from rke2_acceptance.lab.api.objects import ObjectStore
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
 from rke2_acceptance.lab.model.layout import Machine
 from rke2_acceptance.lab.model.seed import Seed
+
+
+@dataclass(frozen=True, slots=True)
+class AppliedState:
+    """What a member has written to its database, up to this index of the cluster's log."""
+
+    index: int
+    objects: list[KubeObject]
+    members: list["EtcdMember"]
+    alarm: str | None
 
 
 @dataclass(slots=True)
@@ -20,6 +30,8 @@ class EtcdMember:
     learner: bool = False
     # Whether it has ever published its name. A dead member stays `started`.
     started: bool = True
+    # What its database holds while it is down or has no quorum. It is None while it applies writes.
+    final_state: AppliedState | None = field(default=None, compare=False, repr=False)
 
     @property
     def peer_url(self) -> str:
@@ -77,6 +89,20 @@ class EtcdCluster:
         if not self.has_quorum or self.leaderless:
             return None
         return max(self._list_live_voters(), key=lambda member: member.node == self.leader_node)
+
+    def capture_state(self, store: ObjectStore) -> AppliedState:
+        """Return what a member that is up to date has in its database."""
+        members = [replace(member, final_state=None) for member in self.members]
+        return AppliedState(store.version, store.peek_all(), members, self.alarm)
+
+    def update_final_states(self, store: ObjectStore) -> None:
+        """Let the members that can apply writes catch up, and keep the others where they are."""
+        has_quorum = self.has_quorum
+        for member in self.members:
+            if has_quorum and member.node in self.alive_nodes:
+                member.final_state = None
+            elif member.final_state is None:
+                member.final_state = self.capture_state(store)
 
     def list_members_on(self, node: str) -> list[EtcdMember]:
         """Return the members that run on the node, of which there is at most one."""

@@ -4,13 +4,13 @@ Because the member's identity is stored in the database file, moving, copying or
 directory has the same consequences as on a real server.
 """
 
-import json
 import math
 import re
 from functools import partial
 from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api.objects import ObjectStore
+from rke2_acceptance.lab.components.etcd.database_file import DatabaseFile, encode_identity
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
 from rke2_acceptance.lab.contents.populate import populate_new_cluster
 from rke2_acceptance.lab.model import journal
@@ -34,27 +34,25 @@ def get_reset_flag_path(host: Host) -> str:
     return f"{host.db_dir}/reset-flag"
 
 
-def create_database(host: Host, cluster: EtcdCluster, member: EtcdMember) -> None:
+def create_database(world: World, host: Host, cluster: EtcdCluster, member: EtcdMember) -> None:
     """Create the data directory of this member, replacing any existing one."""
-    write_database(host, _encode_member_identity(cluster, member))
+    write_database(host, DatabaseFile(world, cluster, member))
     host.files.add_file(f"{get_etcd_dir(host)}/name", member.name.encode(), 0o600)
 
 
-def _encode_member_identity(cluster: EtcdCluster, member: EtcdMember) -> bytes:
-    """Return the database content that identifies this member and its cluster."""
-    return json.dumps({"cluster": cluster.key, "member": member.id}).encode()
-
-
 def read_database(host: Host) -> bytes | None:
-    """Return the host's database content, or None if it has no database.
-
-    The content is a member's identity or a marker for corruption.
-    """
+    """Return the member's identity in the host's database, or a marker for corruption, or None."""
     path = f"{get_etcd_dir(host)}/member/snap/db"
-    return host.files.read(path) if host.files.exists(path) else None
+    if not host.files.exists(path):
+        return None
+    entry = host.files.get_entry(path)
+    if isinstance(entry.content, DatabaseFile):
+        return entry.content.identity
+    identity = re.search(rb'\{"cluster": "[^"]*", "member": \d+\}', entry.read())
+    return identity[0] if identity else entry.read()
 
 
-def write_database(host: Host, content: bytes) -> None:
+def write_database(host: Host, content: bytes | DatabaseFile) -> None:
     """Replace the host's database with one that has this content."""
     files, etcd_dir = host.files, get_etcd_dir(host)
     snap, wal = f"{etcd_dir}/member/snap", f"{etcd_dir}/member/wal"
@@ -74,7 +72,7 @@ async def start_etcd_member(world: World, host: Host) -> bool:
     if database in (TRUNCATED_CONTENT, CORRUPT_CONTENT):
         return await _fail_on_corrupt_database(world, host, database)
     members = [(cluster, member) for cluster in world.etcd for member in cluster.members]
-    candidates = [pair for pair in members if _encode_member_identity(*pair) == database]
+    candidates = [pair for pair in members if encode_identity(*pair) == database]
     candidates += [(cluster, member) for cluster, member in members if member.node == host.name]
     if not candidates:
         text = "the member has been permanently removed from the cluster"
@@ -104,7 +102,7 @@ async def _start_without_database(world: World, host: Host) -> bool:
     outcome = world.faults.rejoin_outcomes.get(host.name, RejoinOutcome.SUCCESS)
     for old in world.etcd[1:] if outcome is RejoinOutcome.OLD_DATABASE else ():
         if former := _find_member_by_address(old, host):
-            create_database(host, old, former)
+            create_database(world, host, old, former)
             _run_member_on_host(world, host, former)
             return True
     if not is_bootstrap_server(host) and outcome is not RejoinOutcome.SEPARATE_CLUSTER:
@@ -198,7 +196,7 @@ def _add_member(world: World, host: Host, cluster: EtcdCluster, *, learner: bool
         member_id, generate_member_name(world, host), host.name, host.machine.address, learner
     )
     cluster.members = sorted([*cluster.members, member], key=lambda other: other.id)
-    create_database(host, cluster, member)
+    create_database(world, host, cluster, member)
     return member
 
 

@@ -185,7 +185,7 @@ class ClusterReset:
             cluster_id, 2, 1200, [member], key=f"reset {world.serial}", objects=store
         )
         world.etcd.insert(0, cluster)
-        membership.create_database(host, cluster, member)
+        membership.create_database(world, host, cluster, member)
         if self._fault is ClusterResetOutcome.EMPTIED:
             populate_new_cluster(world, host, cluster)
         return cluster

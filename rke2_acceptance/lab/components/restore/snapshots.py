@@ -47,8 +47,10 @@ def build_snapshot(world: World, cluster: EtcdCluster) -> bytes:
     return build_snapshot_of(world, world.get_cluster_store(cluster).list_all())
 
 
-def build_snapshot_of(world: World, objects: list[KubeObject]) -> bytes:
-    """Return the content of a snapshot with these objects."""
+def build_snapshot_of(
+    world: World, objects: list[KubeObject], state: dict[bytes, database.Entries] | None = None
+) -> bytes:
+    """Return the content of a snapshot with these objects, and these buckets of etcd's state."""
     files = stored_objects.list_bootstrap_files(world.pki)
     plaintext = stored_objects.format_bootstrap_data(files, world.seed.created_at)
     bootstrap = stored_objects.encrypt_bootstrap_data(plaintext, world.seed.join_secret)
@@ -59,7 +61,8 @@ def build_snapshot_of(world: World, objects: list[KubeObject]) -> bytes:
         records.append(database.build_record(stored_objects.get_revision(item), key, value))
     # The version of an etcd cluster is that of its oldest member.
     version = min(host.rke2.etcd for host in world.control_planes)
-    return database.write_snapshot(database.build_buckets(records, version), _MIN_DATABASE_PAGES)
+    buckets = database.build_buckets(records, version) | (state or {})
+    return database.write_snapshot(buckets, _MIN_DATABASE_PAGES)
 
 
 def _compress(name: str, content: bytes) -> bytes:

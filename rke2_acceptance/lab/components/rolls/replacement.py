@@ -223,7 +223,7 @@ def _add_member(world: World, host: Host, cluster: EtcdCluster) -> EtcdMember:
     name = f"{host.name}-{world.seed.derive_hex(*names, digits=8)}"
     member = EtcdMember(world.seed.derive_integer(*names), name, host.name, host.machine.address)
     cluster.members = sorted([*cluster.members, member], key=lambda other: other.id)
-    membership.create_database(host, cluster, member)
+    membership.create_database(world, host, cluster, member)
     return member
 
 

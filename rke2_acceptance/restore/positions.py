@@ -1,0 +1,45 @@
+"""Adds the position of each server's database to an observation. It reads only a few pages."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.backup.errors import CorruptDatabaseError, SnapshotError
+from rke2_acceptance.components.backup.member_database import RemoteFile, read_position
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import split_into_findings
+from rke2_acceptance.queries.secrets import without_traceback
+from rke2_acceptance.restore.survivors import find_database, list_survivors
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.prefetch import BatchClient
+    from rke2_acceptance.restore.state import Observation
+
+
+@without_traceback
+def read_positions(
+    cluster: Cluster, client: BatchClient, observation: Observation, *, only: str = ""
+) -> Observation:
+    """Return the observation with the positions of all databases, or of one server's."""
+    positions = {}
+    unreadable = {}
+    for state in list_survivors(observation):
+        if only not in {"", state.name}:
+            continue
+        file = RemoteFile(cluster, client, state.name, find_database(state, observation))
+        try:
+            positions[state.name] = read_position(file)
+        except (SnapshotError, InconclusiveError) as error:
+            unreadable[state.name] = describe_read_error(error)
+    return replace(observation, positions=positions, unreadable_databases=unreadable)
+
+
+def describe_read_error(error: SnapshotError | InconclusiveError) -> str:
+    """Return why a server's database cannot be read, in one clause."""
+    if isinstance(error, CorruptDatabaseError):
+        return f"it is corrupt: {error.finding.details[0]}"
+    if isinstance(error, SnapshotError):
+        return error.finding.headline
+    return split_into_findings(error)[0].headline

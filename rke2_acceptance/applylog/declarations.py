@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
 
 DECLARED_FIELD: Final = "declared"
+DIGEST_FACT: Final = "code_digest"
 _WATCHED_FIELDS: Final = {
     "hosts": "its hosts",
     "after": "its prerequisites",
@@ -80,6 +81,16 @@ def describe_changed_gates(current: Declarations, logged: Declarations) -> dict[
         if changes:
             notes[gate.id] = f"the declaration of {gate.id} has changed: {', '.join(changes)}"
     return notes
+
+
+def describe_changed_code(gate_id: str, failed_digest: object, passed_digest: object) -> str:
+    """Return a note if a gate has passed with other code than it failed with, or else nothing."""
+    if not (failed_digest and passed_digest) or failed_digest == passed_digest:
+        return ""
+    return (
+        f"the code of {gate_id} was changed between its FAIL and this PASS "
+        f"(digest {str(failed_digest)[:12]}, now {str(passed_digest)[:12]})"
+    )
 
 
 def has_other_claim(gate: gates.Gate, record: GateRecord) -> bool:

@@ -13,6 +13,9 @@ LOCKING: Final = "take the lock"
 BEGIN: Final = "begin"
 """The step that records which node a drill is going to disrupt."""
 
+RUNNING_TEST: Final = "run the drill's test"
+"""The step in which a user's plain drill runs. Its state is `done` only if the drill passed."""
+
 DRAINING: Final = "start the drain"
 """The step from which a cordon on the target node is attributed to this drill."""
 

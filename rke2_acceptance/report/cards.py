@@ -385,11 +385,11 @@ def _build_undo_card(undo: GateRecord, log: LogState) -> Card:
 
 def _list_own_drill_failures(undo: GateRecord, log: LogState) -> list[str]:
     """Return why a user's drill did not pass, which the record of its undo does not say."""
-    gate = gates.find_gate(undo.gate.removesuffix(UNDO_SUFFIX))
-    if gate is None or not gate.is_declared:
+    drill = undo.gate.removesuffix(UNDO_SUFFIX)
+    if gates.is_built_in(drill) or undo in log.undo_tracker.failed:
         return []
     return [
         f"{record.key}: {to_single_line(record.summary)}"
-        for record in log.latest_records.values()
-        if record.gate == gate.id and record.run == undo.run and record.verdict in FAILING_VERDICTS
+        for record in (*log.latest_records.values(), *log.checks.values())
+        if record.gate == drill and record.run == undo.run and record.verdict in FAILING_VERDICTS
     ]

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
+from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX, LeftoverLocks
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.applylog.state.drills import LeftoverLocks
     from rke2_acceptance.applylog.state.log_state import LogState
 
 _CLEAR_LATCH_OPTION: Final = "--clear-latch=NAME: what was repaired"
@@ -34,6 +33,13 @@ def list_undo_steps(
 ) -> list[str]:
     """Return what a person has to do first, if anything, and the command that settles the undo."""
     drill = undo.gate.removesuffix(UNDO_SUFFIX)
+    if alarm := log.alarms.find_for_undo(undo):
+        lock_holder = "" if alarm.run_ended else alarm.start.run
+        return [
+            f"check what {alarm.key} changed, and undo it; the suite cannot do that for you",
+            "other drills and rolls are blocked until it passes or the latch is cleared",
+            format_command(*build_unlock_options(LeftoverLocks(drill, lock_holder, latch=True))),
+        ]
     if undo not in log.undo_tracker.unconfirmed:
         # It set the latch, which no ordinary run clears.
         return [

@@ -6,7 +6,11 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.declarations import has_other_claim
+from rke2_acceptance.applylog.declarations import (
+    DIGEST_FACT,
+    describe_changed_code,
+    has_other_claim,
+)
 from rke2_acceptance.applylog.describe import ATTESTATION_FACT
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.liveness import RunLock
@@ -29,6 +33,7 @@ from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_dr
 from rke2_acceptance.session.log_holder import LogHolder
 from rke2_acceptance.session.order import attesting
 from rke2_acceptance.session.order.prerequisites import describe_skipped_phases
+from rke2_acceptance.session.outcomes import decide_verdict
 from rke2_acceptance.session.records import Recorder, build_undo_record
 from rke2_acceptance.session.run_state import RunState
 
@@ -218,6 +223,8 @@ class Run(RunState):
 
     def finish_gate(self, attempt: GateAttempt) -> GateRecord:
         """Decide the gate's verdict, write it to the log, and return the record."""
+        if DIGEST_FACT in attempt.facts and decide_verdict(attempt)[0] is Verdict.PASS:
+            self._report_changed_code(attempt)
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
         if record.verdict.supersedes_earlier and not attempt.gate.is_custom:
@@ -228,6 +235,22 @@ class Run(RunState):
         self.current = None
         return record
 
+    def _report_changed_code(self, attempt: GateAttempt) -> None:
+        """Log a deviation if a user's gate is about to pass with other code than it failed with."""
+        try:
+            failed_digest = self.ledger.read().failed_digests.get(attempt.key)
+        except LedgerError as error:
+            self.log_error = str(error)
+            return
+        note = describe_changed_code(attempt.gate.id, failed_digest, attempt.facts[DIGEST_FACT])
+        if not note:
+            return
+        attempt.facts["deviation"] = note
+        # A gate with many hosts gets one line.
+        if note not in self.notes:
+            self.write_log(LineKind.DEVIATION, gate=attempt.gate.id, deviation=note)
+            self.add_note(note)
+
     def record_failed_undo(self, drill_record: GateRecord, error: UndoFailedError) -> GateRecord:
         """Log a failed undo as a separate record after that of its drill, and return it."""
         record = build_undo_record(drill_record, error)
@@ -236,8 +259,8 @@ class Run(RunState):
         return record
 
     def is_stopped_by_open_undo(self) -> bool:
-        """Return whether this run has gates, and a drill's change may still be in effect."""
-        if all(gate.is_custom for gate, _, _ in self.selected):
+        """Return whether this run has gates or drills, and a drill's change may remain."""
+        if all(gate.is_custom and not gate.drill for gate, _, _ in self.selected):
             return False
         try:
             return bool(list_due_undos(self.read_log_with_running_drills()))

@@ -8,7 +8,8 @@ killed run never wrote one, and the gate may have passed on another day while th
 are still in place.
 
 An attestation cannot settle an undo. Only a check can: a later run or `--clear-latch` finds the
-cluster healthy, or the drill runs again and passes.
+cluster healthy, or the drill runs again and passes. `plain_drills` has the stricter rules for a
+user's plain drills.
 """
 
 import mmap
@@ -177,6 +178,11 @@ class UnfinishedDrill:
         )
 
     @property
+    def is_plain(self) -> bool:
+        """Return whether this is a user's test that has started without `run_drill`."""
+        return milestones.RUNNING_TEST in self._list_field_values("step", state="sending")
+
+    @property
     def target(self) -> str | None:
         """Return the name of the node that the drill disrupts, or None if it chose none."""
         return next(map(str, self._list_field_values("host", step=milestones.BEGIN)), None)
@@ -267,7 +273,8 @@ def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
     return [
         drill
         for drill in drills
-        if (drill.made_changes or not drill.run_ended)
+        # After a plain drill, all that a later run can check is whether its lock was left.
+        if ((drill.made_changes and not drill.is_plain) or not drill.run_ended)
         and not any(check.fields.get("state") == "done" for check in drill.checks)
     ]
 
@@ -312,7 +319,7 @@ def find_running_drills(folder: Path, current_run: str | None = None) -> list[Ru
         lines = _read_run_lines(folder, run) if run != current_run else []
         finished_gates = set()
         for line in lines:
-            if line.kind is LineKind.GATE:
+            if line.kind in {LineKind.GATE, LineKind.CHECK}:
                 finished_gates.add(line.fields.get("gate"))
             elif line.fields.get("step") == LOCKING:
                 # A drill with a verdict for each host has gone on to the next one.
@@ -420,6 +427,15 @@ class UndoTracker:
         return tuple(self._failed.values())
 
     @property
+    def failed_of_users(self) -> tuple[GateRecord, ...]:
+        """Return the failed undos of a user's drills, which no check of the suite can settle."""
+        return tuple(
+            undo
+            for undo in self.failed
+            if not gates.is_built_in(undo.gate.removesuffix(UNDO_SUFFIX))
+        )
+
+    @property
     def unconfirmed(self) -> tuple[GateRecord, ...]:
         """Return an undo record for each drill that was killed, using its latest run."""
         by_key = {
@@ -481,6 +497,8 @@ class UndoTracker:
 
     def _is_open(self, drill: UnfinishedDrill) -> bool:
         """Return whether the drill made changes that nothing in the log shows to be undone."""
+        if drill.is_plain:
+            return False  # `AlarmTracker` reports it.
         verdict_seq = self._verdict_seqs_by_run.get(drill.run, {}).get(drill.gate, 0)
         # A drill's verdict settles it, unless it is frozen or its run was killed before it could
         # log a failed undo.

@@ -316,8 +316,8 @@ class StatusEvaluator:
         ):
             action = "attested" if verdict is Verdict.ATTESTED else "deferred"
             return f"does not count: this gate cannot be {action}; run it"
-        if verdict.satisfies_dependents and has_other_claim(gate, record):
-            return "does not count: the gate's claim has changed; run it again"
+        if verdict.satisfies_dependents and (reason := self._explain_outdated(gate, record)):
+            return reason
         unidentified = self._current.unidentified_line
         counted = verdict.satisfies_dependents and gate.about_cluster
         if unidentified and counted and (record.seq or 0) < unidentified.seq:
@@ -331,6 +331,15 @@ class StatusEvaluator:
         if verdict is Verdict.DEFERRED:
             return self._rules.explain_deferral_ended(gate, partial(self._get_later_facts, record))
         return self._explain_other_plan(gate, verdict)
+
+    def _explain_outdated(self, gate: Gate, record: GateRecord) -> str | None:
+        """Return a reason if a user's gate has a new claim, or its drill has started again."""
+        if has_other_claim(gate, record):
+            return "does not count: the gate's claim has changed; run it again"
+        has_started_again = self._current.change_seqs.get(record.key, 0) > (record.seq or 0)
+        if gate.is_declared and gate.drill and has_started_again:
+            return "does not count: the drill was started again and has not passed since"
+        return None
 
     def _explain_other_plan(self, gate: Gate, verdict: Verdict) -> str | None:
         """Return a reason if the gate attests another plan than the one that was checked last."""

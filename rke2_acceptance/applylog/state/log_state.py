@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Self
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.chain import ChainVerifier, build_broken_log_error, read_head
-from rke2_acceptance.applylog.declarations import DECLARED_FIELD, parse_declarations
+from rke2_acceptance.applylog.declarations import DECLARED_FIELD, DIGEST_FACT, parse_declarations
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health import compact
@@ -30,11 +30,13 @@ from rke2_acceptance.applylog.record import (
 from rke2_acceptance.applylog.restore import OPEN_RESTORE
 from rke2_acceptance.applylog.state import checkpoint, history
 from rke2_acceptance.applylog.state.drills import SUCCESS_OUTCOMES, UndoTracker, parse_steps
+from rke2_acceptance.applylog.state.plain_drills import AlarmTracker
 from rke2_acceptance.applylog.state.restores import RestoreHistory
 from rke2_acceptance.applylog.state.rolls import RollHistory
 from rke2_acceptance.applylog.state.valid_records import ValidRecords
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.run_kinds import find_run_kind
+from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import GateScope
 from rke2_acceptance.procedure.procedure import ALL_PARTS, TaskGraph
 from rke2_acceptance.queries.milestones import BEGIN
@@ -193,6 +195,8 @@ class LogState:
             UndoTracker(),
             HealthHistory(),
         )
+        self.alarms = AlarmTracker()
+        self.failed_digests: dict[str, JSON] = {}  # by key, the code that failed and has not passed
         self.current = ValidRecords()  # what later gates may depend on
         self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
@@ -249,9 +253,14 @@ class LogState:
         self.current.add_line(line, record)
         self.historical.add_line(line, record)
         self.undo_tracker.add_line(line, record, self.current.identity)
+        self.alarms.add_line(line)
         self.excerpt.add_line(line)
         if record:
             self.latest_records[record.key] = record
+            if record.verdict is Verdict.FAIL:
+                self.failed_digests[record.key] = record.facts.get(DIGEST_FACT)
+            elif record.verdict is Verdict.PASS:
+                self.failed_digests.pop(record.key, None)
         elif check := history.parse_check_record(line):
             self.checks[check.key] = check
             if not check.is_api_only:
@@ -314,7 +323,8 @@ class LogState:
     @property
     def open_undos(self) -> tuple[GateRecord, ...]:
         """Return the records of all open undos, worst first."""
-        return self.undo_tracker.frozen + self.undo_tracker.failed + self.undo_tracker.unconfirmed
+        tracker = self.undo_tracker
+        return tracker.frozen + tracker.failed + self.alarms.undos + tracker.unconfirmed
 
 
 class LogReader:

@@ -43,6 +43,8 @@ class ValidRecords:
         self.last_identified_seq = 0  # the last line that has the bound identity
         self.unidentified_line: LogLine | None = None  # the last identity line, if it was empty
         self.plan_digests: dict[str, str] = {}  # by gate, the SHA-256 of the plan that it is about
+        # By a gate's id, and by its key for each host, the line of its latest change.
+        self.change_seqs: dict[str, int] = {}
         self._reset_cluster_state()
 
     def _reset_cluster_state(self) -> None:
@@ -91,6 +93,10 @@ class ValidRecords:
         elif line.kind is LineKind.STEP and line.fields.get("step") == LOCKING:
             attempts = self._open_attempts.setdefault(str(line.fields.get("gate")), {})
             attempts.setdefault(line.run, line)
+        elif line.kind is LineKind.STEP and line.fields.get("state") == "sending":
+            gate_id = str(line.fields.get("gate"))
+            self.change_seqs[gate_id] = line.seq
+            self.change_seqs[f"{gate_id}[{line.fields.get('host')}]"] = line.seq
         elif line.kind is LineKind.LATCH and line.fields.get("voids") is True:
             # The gate has just found a problem. If the run is killed, its verdict is never logged.
             gate, identity = line.fields.get("gate"), line.fields.get("identity")

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.applylog.evidence import SampleFile
 from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.components.restore.snapshot import RestoreState
 from rke2_acceptance.drills.advice import adapt_log_fields
 from rke2_acceptance.drills.authorization import Authorization
@@ -28,7 +29,7 @@ from rke2_acceptance.inventory.text import shorten
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.commands import KUBECTL, UNIT_KUBECTL
 from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding, format_findings, split_into_findings
+from rke2_acceptance.queries.findings import Finding, Fix, format_findings, split_into_findings
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
@@ -196,14 +197,31 @@ class DrillManager:
         """Return whether this run's authorization covers the gate."""
         return bool(self.authorized_by) and gate.id in self.scope
 
-    def require_no_latch(self) -> None:
+    def require_no_latch(self, drill_key: str | None = None) -> None:
         """Check for a latch or a STOP file, which take precedence over anything else that blocks.
+
+        Args:
+            drill_key: The key of a user's drill that is about to run, which its own alarm and its
+                own latch do not block.
 
         Raises:
             NotRunError: BLOCKED, because one of them is set or they cannot be read.
         """
+        log = self.run.ledger.read()
+        blocking = [
+            undo.gate.removesuffix(UNDO_SUFFIX) for undo in log.undo_tracker.failed_of_users
+        ]
+        if drill_key not in log.alarms.by_key:
+            blocking += log.alarms.by_key
+        if blocking:
+            finding = Finding(
+                f"the drill {blocking[0]} has started and has not passed, so drills are locked",
+                hint=Fix(f'undo its changes, then: {COMMAND.gates} --clear-latch="NAME: reason"'),
+                code=FindingCode.LOCKED,
+            )
+            raise NotRunError(Verdict.BLOCKED, finding)
         try:
-            self._flags = self.locks.require_no_latch_or_stop()
+            self._flags = self.locks.require_no_latch_or_stop(drill_key)
         except (DrillRefusedError, InconclusiveError) as reason:
             raise NotRunError(Verdict.BLOCKED, str(reason)) from None
 

@@ -15,6 +15,7 @@ from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import CUSTOM_CHECK, IS_NESTED, get_gate
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
+from rke2_acceptance.session.own_gates.running import get_logged_key
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
         )
     admission.require_gates_passed(item, run)
     if check.needs_authorization:
-        run.drills.require_no_latch()
+        run.drills.require_no_latch(get_logged_key(item))
         if run.drills.is_in_scope(check) and run.identity is None:
             run.identify_cluster()
         run.drills.require_authorized(check)

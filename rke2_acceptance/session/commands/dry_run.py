@@ -242,6 +242,9 @@ class _PlanBuilder:
             self._client.add_note(_describe_declared_gate(gate))
             if is_plain_drill(item):
                 self._locks.lock()
+                self._locks.set_drill_latch(get_gate_key(item), "<run>")
+                self._locks.read_flag("latch")
+                self._locks.clear_latch()
             if is_plain_drill(item) or not (gate.drill or gate.creates):
                 # A user's test could contact or change anything without the suite's fixtures.
                 entries = self._client.pop_entries()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.state.drills import (
+    UNDO_SUFFIX,
     LeftoverLocks,
     find_running_drills,
     find_unfinished_drills,
@@ -267,12 +268,19 @@ def recover_unfinished_drills(run: RunState) -> None:
     for drill in list_abandoned_drills(run):
         if drill.installed_start_guard and not drill.recovered:
             run.notes += _recover_aborted_restore(create_undo_context(run, drill), drill)
-    if not (drills := list_abandoned_drills(run)):
+    # Healthy servers say nothing about what these drills have changed.
+    log = run.ledger.read()
+    own_undos = (*log.alarms.undos, *log.undo_tracker.failed_of_users)
+    own_ids = dict.fromkeys(undo.gate.removesuffix(UNDO_SUFFIX) for undo in own_undos)
+    run.notes += map(_format_own_changes_reminder, own_ids)
+    drills = [drill for drill in list_abandoned_drills(run) if drill.gate not in own_ids]
+    if not drills:
         return
     targets = [(drill, _find_target_worker(drill, run.cluster)) for drill in drills]
     unreverted: list[str] = []
     for drill, worker in targets:
-        if worker and not drill.recovered:
+        # A user's drill has an undo timer of its own, which must be left to fire.
+        if worker and gates.is_built_in(drill.gate) and not drill.recovered:
             run.notes += undo_worker_drill(
                 create_undo_context(run, drill), worker, drained=drill.started_drain
             )
@@ -294,7 +302,11 @@ def recover_unfinished_drills(run: RunState) -> None:
         _report_locks(run, drills, observations)
     else:
         _report_cluster(run, drills, state, observations)
-    run.notes += chain.from_iterable(map(_describe_own_changes, drills))
+    run.notes += (
+        _format_own_changes_reminder(drill.gate)
+        for drill in drills
+        if _has_own_changes(drill) and not drill.is_plain
+    )
     run.client.clear_cache()
 
 
@@ -370,12 +382,16 @@ def _format_recovered_message(workers: Sequence[Node]) -> str:
     return f"{names} schedulable and Ready, {_RECOVERED_MESSAGE}" if workers else _RECOVERED_MESSAGE
 
 
-def _describe_own_changes(drill: UnfinishedDrill) -> list[str]:
-    """Return a reminder if the drill is a user's own, whose changes the suite does not know."""
-    gate = gates.find_gate(drill.gate)
-    if gate and gate.is_declared and drill.made_changes and not drill.recovered:
-        return [f"check yourself what {gate.id} may have left; its test is at {gate.declared_at}"]
-    return []
+def _has_own_changes(drill: UnfinishedDrill) -> bool:
+    """Return whether the drill is a user's own, and may have left changes behind."""
+    return not gates.is_built_in(drill.gate) and drill.made_changes and not drill.recovered
+
+
+def _format_own_changes_reminder(gate_id: str) -> str:
+    """Return a reminder that the suite does not know what a user's drill has changed."""
+    gate = gates.find_gate(gate_id)
+    location = f"; its test is at {gate.declared_at}" if gate else ""
+    return f"check yourself what {gate_id} may have left{location}"
 
 
 def _suggest_secret_check(drill: UnfinishedDrill) -> Iterator[str]:
@@ -403,7 +419,7 @@ def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[st
     elif drill.installed_start_guard:
         yield Fix("the databases are untouched; if a server is stopped, start it as follows:")
         yield from map(Fix, format_manual_unseal_hint(cluster, drill.run).splitlines())
-    elif worker is None and drill.made_changes and not _describe_own_changes(drill):
+    elif worker is None and drill.made_changes and not _has_own_changes(drill):
         yield Fix("the databases are untouched: it is safe to unmask and start the services")
 
 

@@ -267,7 +267,8 @@ def _recover_unfinished_drills(config: pytest.Config) -> list[str]:
     is_read_only = config.option.plan or invocation.is_listing_only(config)
     if is_read_only or not (SUITE_ACTIVE in config.stash and CLUSTER in config.stash):
         return []
-    if not (target.has_log(config) and target.read_log(config).undo_tracker.unconfirmed):
+    log = target.read_log(config) if target.has_log(config) else None
+    if not (log and (log.undo_tracker.unconfirmed or log.alarms.by_key)):
         return []
     operator = get_operator_name(config.option.operator)
     run = Run(config.stash[CLUSTER], target.open_ledger(config), [], operator)

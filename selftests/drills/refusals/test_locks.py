@@ -68,6 +68,17 @@ def locks(host):
     return DrillLocks(host.cluster, host, {"run": "me"})
 
 
+def test_the_latch_of_a_plain_drill_blocks_every_drill_but_that_one(locks):
+    locks.set_drill_latch("shop.1[agent-1]", "me")
+    assert locks.require_no_latch_or_stop("shop.1[agent-1]") == {"latch"}
+    for other in (None, "shop.1", "shop.1[agent-2]"):
+        with pytest.raises(DrillRefusedError, match="has started and has not passed"):
+            locks.require_no_latch_or_stop(other)
+    locks.set_latch("shop.1[agent-1]: the undo failed")
+    with pytest.raises(DrillRefusedError, match="the undo failed"):
+        locks.require_no_latch_or_stop("shop.1[agent-1]")
+
+
 @pytest.mark.parametrize(
     ("flag", "reason"),
     [("latch", "an earlier drill set the latch"), ("STOP", "a colleague stopped the drills")],

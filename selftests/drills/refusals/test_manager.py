@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.rolls.events import EventType
@@ -42,6 +43,7 @@ def build_manager(hosts, authorized_by="Ana"):
     hosts.bastion = Mock(tunnel_origin=hosts.cluster.admin_host)
     state = Mock(cluster=hosts.cluster, client=hosts, identity="ours", operator="Bea", mode="lab")
     state.ledger.run = "me"
+    state.ledger.read.return_value = LogState()
     state.live.get_terminal_size.return_value.columns = 100
     state.graph.rules.explain_too_late.return_value = None
     signals = SimpleNamespace(received_signal=None)

@@ -26,6 +26,9 @@ CHECKS = '''
     @pytest.mark.skip
     @gate("array.4")
     def test_skipped(): pass
+
+    @gate("array.5")
+    def test_without_a_body(): ...
 '''
 DRILL = """
     @pytest.mark.destructive
@@ -54,14 +57,14 @@ def test_a_runbook_is_planned_run_edited_and_adopted(repository):
     repository.run("-m", "gate_shop", "--authorize=Ana", status=1)
     found = repository.verdicts
     assert (found["array.1[server-3]"], found["shop.1[server-1]"]) == ("PASS", "BLOCKED")
-    assert [found[f"array.{number}"] for number in (2, 3, 4)] == ["UNKNOWN"] * 3
+    assert [found[f"array.{number}"] for number in (2, 3, 4, 5)] == ["UNKNOWN"] * 4
 
     repository.write(CHECKS.partition('@gate("array.3")')[0], "array/test_gates.py")
     sign_off = ("--attest=array.2=ticket 12", "--operator=Ana")
     output = repository.run("runbook/array/test_gates.py", "-k", "signed", *sign_off)
     assert "array.3 was removed" in output
     removed = [line["gate"] for line in repository.lines if line["kind"] == "deviation"]
-    assert removed == ["array.3", "array.4"]
+    assert removed == ["array.3", "array.4", "array.5"]
 
     repository.run("adopt", "shop", "--by=Ana", "--record=ticket 13", is_command=True)
     assert repository.verdicts["shop.1[server-3]"] == "ATTESTED"
@@ -76,7 +79,13 @@ def test_a_drill_is_due_until_it_has_passed_and_again_after_a_kill(repository):
     authorized = ("-m", "gate_shop", "--authorize=Ana")
     repository.run(*authorized, status=1, FAIL="server-2")
     assert list(repository.verdicts.values()) == ["PASS", "FAIL", "BLOCKED"]
-    repository.run(*authorized)
+    first_run = len(repository.lines)
+    repository.write(f"    phase('shop', 'The shop'){DRILL}".replace('"FAIL"', '"NEVER"'))
+    assert "the code of shop.1 was changed between its FAIL" in repository.run(*authorized)
+    repeat = repository.lines[first_run:]
+    hosts = [line["node"] for line in repeat if line["kind"] == "gate"]
+    assert hosts == ["server-2", "server-1", "server-3"]
+    assert [line["gate"] for line in repeat if line["kind"] == "deviation"] == ["shop.1"]
     assert "--gate=shop.1 --authorize" in repository.run("-m", "gate_shop", status=1)
 
     repository.run(*authorized, status=-signal.SIGKILL, KILL="server-2")
@@ -87,16 +96,46 @@ def test_a_drill_is_due_until_it_has_passed_and_again_after_a_kill(repository):
     assert "check yourself what shop.1 may have left" in output
     repository.run("health", "H1", is_command=True)
     shutil.move("elsewhere", "runbook")
-    assert "UNAUTHORIZED" in repository.run("-m", "gate_shop", status=1)
+    assert "UNDO NOT CONFIRMED" in repository.run("-m", "gate_shop", status=1)
+    assert repository.verdicts["shop.1[server-2]"] == "UNAUTHORIZED"
 
 
-def test_the_card_of_a_drill_that_raised_an_error_names_it(repository):
-    repository.write("@pytest.mark.drill\n@gate('C.9')\ndef test(): raise OSError('no array')")
-    assert "OSError: no array" in repository.run("--gate=C.9", "--authorize=Ana", status=1)
+DRILLS = """
+    pytestmark = pytest.mark.drill
+
+    @pytest.mark.skip
+    @gate("C.9")
+    def test_skipped(): open("ran", "w").close()
+
+    @gate("C.10")
+    def test_without_a_body(): return
+
+    @pytest.fixture
+    def array():
+        yield
+        raise OSError("no array")
+
+    @gate("C.11")
+    def test_fails_in_teardown(array): assert True
+
+    @gate("C.12")
+    def test_next(): open("ran", "w").close()
+"""
+
+
+def test_a_drill_that_started_and_did_not_pass_is_named_and_blocks_the_next(repository):
+    repository.write(DRILLS)
+    output = repository.run("--gate=C.9,C.10,C.11,C.12", "--authorize=Ana", status=1)
+    assert "OSError: no array" in output
+    assert list(repository.verdicts.values()) == ["UNKNOWN", "UNKNOWN", "UNKNOWN", "BLOCKED"]
+    assert "the drill C.11 has started and has not passed" in output
+    assert not (repository.path / "ran").exists()
 
 
 def test_a_failed_gate_that_was_deleted_blocks_until_it_is_retired(repository):
-    kept = "phase('x', 'X'); phase('y', 'Y', after='x')\n@gate('y.1')\ndef test_next(): pass\n"
+    kept = (
+        "phase('x', 'X'); phase('y', 'Y', after='x')\n@gate('y.1')\ndef test_next(): assert True\n"
+    )
     repository.write(kept + "@gate('x.1')\ndef test_array(): assert False")
     repository.run("-m", "gate_x", status=1)
 

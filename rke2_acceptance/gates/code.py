@@ -1,0 +1,152 @@
+"""Reads from a test's syntax tree whether it has a body, and computes a digest of its code."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+Function = ast.FunctionDef | ast.AsyncFunctionDef
+_IGNORED_FIELDS: Final = frozenset({"ctx", "kind", "type_comment"})
+
+
+def find_decorated_function(tree: ast.Module, line: int) -> Function | None:
+    """Return the function that has a decorator in that line, or None."""
+    for node in _list_definitions(tree):
+        if isinstance(node, Function) and any(
+            decorator.lineno == line for decorator in node.decorator_list
+        ):
+            return node
+    return None
+
+
+def has_body(function: Function) -> bool:
+    """Return whether the function runs any statement that could make it fail."""
+    for statement in function.body:
+        match statement:
+            case ast.Return(value=None | ast.Constant(value=None)):
+                return False
+            case ast.Import() | ast.ImportFrom() | ast.Global():
+                continue
+            case ast.FunctionDef(decorator_list=[]) | ast.AsyncFunctionDef(decorator_list=[]):
+                continue
+        if not _does_nothing(statement):
+            return True
+    return False
+
+
+def _does_nothing(node: object) -> bool:
+    """Return whether the node is `pass`, or a constant by itself, such as a docstring or `...`."""
+    return isinstance(node, ast.Pass) or (
+        isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+    )
+
+
+def _list_definitions(scope: ast.AST) -> Iterator[ast.stmt]:
+    """Yield the statements of a module and of its classes, but not those inside functions."""
+    for child in ast.iter_child_nodes(scope):
+        if isinstance(child, ast.stmt):
+            yield child
+        if not isinstance(child, ast.expr | Function):
+            yield from _list_definitions(child)
+
+
+def index_definitions(trees: Iterable[ast.Module]) -> dict[str, list[ast.AST]]:
+    """Return by name the functions, classes, assignments and renaming imports of the modules."""
+    index: dict[str, list[ast.AST]] = {}
+    for tree in trees:
+        for statement in _list_definitions(tree):
+            for name, node in _list_bindings(statement):
+                index.setdefault(name, []).append(node)
+    return index
+
+
+def _list_bindings(statement: ast.stmt) -> Iterator[tuple[str, ast.AST]]:
+    """Yield each name that the statement defines or changes, with the node that does so."""
+    match statement:
+        case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
+            yield statement.name, statement
+        case ast.Import() | ast.ImportFrom():
+            yield from ((alias.asname, alias) for alias in statement.names if alias.asname)
+        case ast.Assign(targets=targets):
+            names = {name for target in targets for name in _list_used_names(target)}
+            yield from ((name, statement) for name in names)
+        case ast.AugAssign(target=target) | ast.AnnAssign(target=target):
+            yield from ((name, statement) for name in _list_used_names(target))
+
+
+def _list_used_names(root: ast.AST) -> Iterator[str]:
+    """Yield the names, attributes and arguments in the code. An argument may name a fixture."""
+    for node in ast.walk(root):
+        match node:
+            case ast.Name(id=name) | ast.Attribute(attr=name) | ast.arg(arg=name):
+                yield name
+            case ast.alias():
+                yield node.name
+
+
+def compute_digest(function: Function, indexes: Sequence[Mapping[str, list[ast.AST]]]) -> str:
+    """Return the SHA-256 of a test and of the definitions that it uses, directly or indirectly.
+
+    Comments, docstrings, formatting, the order of the definitions and the version of Python do not
+    affect it. Names are not resolved to one module, so it can cover too much.
+
+    Args:
+        function: The test.
+        indexes: The results of `index_definitions` in which to look up the names that it uses.
+    """
+    used: set[ast.AST] = {function}
+    pending: list[ast.AST] = [function]
+    while pending:
+        names = set(_list_used_names(pending.pop()))
+        nodes = {node for index in indexes for name in names for node in index.get(name, ())}
+        pending += nodes - used
+        used |= nodes
+    texts = sorted(" ".join(_serialize(node)) for node in used)
+    return hashlib.sha256("\n".join(texts).encode()).hexdigest()
+
+
+def _serialize(root: ast.AST) -> Iterator[str]:
+    """Yield the words of a canonical text. That of `ast.dump` varies with the version of Python."""
+    pending: list[object] = [root]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, ast.JoinedStr):
+            value = _normalize_f_string(value)
+        if isinstance(value, ast.AST):
+            fields = _list_fields(value)
+            yield f"{type(value).__name__}({','.join(fields)})"
+            pending += reversed(fields.values())
+        elif isinstance(value, list):
+            yield f"[{len(value)}]"
+            pending += reversed(value)
+        else:
+            yield ascii(value)
+
+
+def _list_fields(node: ast.AST) -> dict[str, object]:
+    """Return the node's fields that are not empty, which omits those that a newer Python adds."""
+    fields: dict[str, object] = {}
+    for name in sorted(set(node._fields) - _IGNORED_FIELDS):
+        value = getattr(node, name, None)
+        if isinstance(value, list):
+            value = [element for element in value if not _does_nothing(element)] or None
+        if value is not None:
+            fields[name] = value
+    return fields
+
+
+def _normalize_f_string(node: ast.JoinedStr) -> ast.expr:
+    """Return the f-string with its literal parts joined, which parsers split in different ways."""
+    parts: list[ast.expr] = []
+    text = ""
+    for part in node.values:
+        if isinstance(part, ast.Constant):
+            text += str(part.value)
+        else:
+            parts += [ast.Constant(text), part]
+            text = ""
+    return ast.JoinedStr([*parts, ast.Constant(text)]) if parts else ast.Constant(text)

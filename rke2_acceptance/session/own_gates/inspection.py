@@ -1,0 +1,84 @@
+"""Inspects the source of the selected gates: whether each has a body, and its digest."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import warnings
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from rke2_acceptance.gates import code
+from rke2_acceptance.gates.sources import _list_python_files, format_location, list_gate_directories
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.state import CLUSTER
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+DIGEST: Final = pytest.StashKey[str]()
+"""The digest of the code of a user's gate."""
+_EMPTY_TEST_LOCATION: Final = pytest.StashKey[str]()
+
+
+def inspect_gates(items: Iterable[pytest.Item]) -> None:
+    """Inspect the gates' tests now, because their files may be edited during a long run."""
+    parse = cache(_parse_file)
+    index_file = cache(lambda path: code.index_definitions([parse(path)]))
+    index_helpers = cache(lambda root: code.index_definitions(map(parse, _list_helpers(root))))
+    for item in items:
+        gate = get_gate(item)
+        if gate is None or not isinstance(item, pytest.Function):
+            continue
+        if gate.is_declared:
+            path = item.path
+            line = int(gate.declared_at.rpartition(":")[2])
+        else:
+            compiled = inspect.unwrap(item.function).__code__
+            # A built-in test that refers to any name has a body, which saves parsing its file.
+            if compiled.co_names:
+                continue
+            path = Path(compiled.co_filename)
+            line = compiled.co_firstlineno
+        function = code.find_decorated_function(parse(path), line)
+        if function is None:
+            continue
+        if not code.has_body(function):
+            item.stash[_EMPTY_TEST_LOCATION] = format_location(path, function.lineno)
+        if gate.is_declared:
+            indexes = [index_file(path), index_helpers(_find_root(item))]
+            item.stash[DIGEST] = code.compute_digest(function, indexes)
+
+
+def require_body(item: pytest.Item) -> None:
+    """Raise `InconclusiveError` if the gate's test would pass without having checked anything."""
+    if location := item.stash.get(_EMPTY_TEST_LOCATION, None):
+        hint = Fix("write its assertions, or have it take `statement` to make it a sign-off")
+        raise InconclusiveError(
+            Finding(f"the test at {location} has no body, so it checks nothing", hint=hint)
+        )
+
+
+def _find_root(item: pytest.Item) -> Path:
+    """Return the directory of gates that contains the test, or else the test's own directory."""
+    directories = list_gate_directories(item.config.stash.get(CLUSTER, None))
+    return next(filter(item.path.is_relative_to, directories), item.path.parent)
+
+
+def _list_helpers(root: Path) -> list[Path]:
+    """Return the helper modules and the `conftest.py` files below a directory."""
+    return [path for path in _list_python_files(root) if not path.name.startswith("test_")]
+
+
+def _parse_file(path: Path) -> ast.Module:
+    """Return a file's syntax tree, which is empty for a file that Python could not import."""
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            return ast.parse(path.read_bytes())
+    except (OSError, SyntaxError, ValueError, RecursionError):
+        return ast.parse("")

@@ -1,0 +1,141 @@
+"""A user's drill that has started and has not passed keeps its alarm, and blocks other drills."""
+
+import msgspec
+import pytest
+
+from rke2_acceptance import gates
+from rke2_acceptance.applylog.declarations import DIGEST_FACT, describe_changed_code
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.drills.step import format_id_for_unit, format_step_unit_name
+from rke2_acceptance.drills.units import build_transient_unit_request
+from rke2_acceptance.procedure.declarations import Declarations, GateDeclaration, PhaseDeclaration
+from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS, LOCKING, RUNNING_TEST
+from rke2_acceptance.report.advice import get_next_step
+from rke2_acceptance.session.outcomes import NotRunError
+from selftests.applylog.log_builder import IDENTITY, NODES, LogBuilder, build_record
+from selftests.drills.refusals.harness import Hosts, runbook_cluster
+from selftests.drills.refusals.test_manager import build_manager
+
+DECLARATIONS = Declarations(
+    (PhaseDeclaration("shop", "The shop", "test_a.py:1"),),
+    (GateDeclaration("shop.1", "It fails over.", "test_a.py:2", drill=True),),
+)
+
+
+@pytest.fixture
+def story():
+    declared = msgspec.to_builtins(DECLARATIONS)
+    yield LogBuilder().add(LineKind.RUN_START, nodes=NODES, parts=[], declared=declared).bind()
+    gates.use_declarations(Declarations())
+
+
+def start(story, host=""):
+    story.add(LineKind.STEP, gate="shop.1", step=LOCKING, state="sending", host="admin")
+    return story.add(LineKind.STEP, gate="shop.1", step=RUNNING_TEST, state="sending", host=host)
+
+
+def finish(story, verdict, host=""):
+    key = f"shop.1[{host}]" if host else "shop.1"
+    record = build_record(key, verdict, title="It fails over.")
+    story.add(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+    state = "done" if verdict == "PASS" else "failed"
+    return story.add(LineKind.STEP, gate="shop.1", step=RUNNING_TEST, state=state, host=host)
+
+
+def list_undos(story):
+    return [undo.key for undo in story.log.open_undos]
+
+
+def get_advice(story):
+    log = story.log
+    return get_next_step(list_gate_statuses(log), log)
+
+
+def is_satisfied(story):
+    statuses = list_gate_statuses(story.log)
+    return next(status.is_satisfied for status in statuses if status.key == "shop.1")
+
+
+@pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN", "DEFERRED", None])
+def test_neither_a_healthy_cluster_nor_an_attestation_ends_the_alarm(story, verdict):
+    start(story)
+    if verdict:
+        finish(story, verdict).add(LineKind.RUN_END)
+    check = {"gate": "shop.1", "step": INSPECTED_AFTERWARDS, "state": "done", "of": "one"}
+    story.add(LineKind.STEP, "later", **check)
+    story.decide("shop.1", "ATTESTED")
+    story.add(LineKind.LATCH, state="lock released")
+    story.add(LineKind.LATCH, state="cleared", whole=False)
+    assert list_undos(story) == ["shop.1.undo"]
+    story.add(LineKind.LATCH, state="cleared", whole=True)
+    assert list_undos(story) == []
+
+
+def test_only_a_pass_on_the_same_host_ends_the_alarm(story):
+    finish(start(story, "agent-1"), "FAIL", "agent-1")
+    finish(start(story, "agent-2"), "PASS", "agent-2")
+    assert list_undos(story) == ["shop.1.undo[agent-1]"]
+    finish(start(story, "agent-1"), "PASS", "agent-1")
+    assert list_undos(story) == []
+
+
+def test_a_repeat_that_has_started_cancels_the_pass_even_after_the_latch_is_cleared(story):
+    finish(start(story), "PASS")
+    story.add(LineKind.STEP, gate="shop.1", step=LOCKING, state="sending", host="admin")
+    assert is_satisfied(story)
+    start(story).add(LineKind.LATCH, state="cleared", whole=True)
+    assert not is_satisfied(story)
+    assert is_satisfied(finish(start(story), "PASS"))
+
+
+def test_the_advice_clears_the_latch_and_a_dead_lock_and_then_repeats_the_drill(story):
+    start(story)
+    assert "--clear-latch=" in get_advice(story)
+    assert "--release-lock=NAME: run one is dead" in get_advice(story)
+    finish(story, "FAIL").add(LineKind.RUN_END)
+    assert "--release-lock" not in get_advice(story)
+    story.add(LineKind.LATCH, state="cleared", whole=True)
+    assert get_advice(story).endswith("--gate=shop.1 --authorize=NAME")
+
+
+def build_manager_with_log(story):
+    manager = build_manager(Hosts(runbook_cluster()))
+    manager.run.ledger.read.return_value = story.log
+    return manager
+
+
+@pytest.mark.parametrize("other", [None, "shop.2", "shop.1[agent-2]"])
+def test_the_alarm_blocks_every_other_drill_without_a_latch_on_the_host(story, other):
+    manager = build_manager_with_log(start(story, "agent-1"))
+    manager.require_no_latch("shop.1[agent-1]")
+    with pytest.raises(NotRunError, match=r"BLOCKED: the drill shop.1\[agent-1\] has started"):
+        manager.require_no_latch(other)
+
+
+def test_a_failed_undo_of_run_drill_blocks_drills_without_a_latch_on_the_host(story):
+    manager = build_manager_with_log(story.decide("shop.1.undo", "FAIL"))
+    with pytest.raises(NotRunError, match=r"BLOCKED: the drill shop\.1 has started"):
+        manager.require_no_latch("shop.2")
+
+
+def test_the_digest_of_a_failure_is_kept_until_the_gate_passes(story):
+    story.decide("shop.1", "FAIL", **{DIGEST_FACT: "old"})
+    story.decide("shop.1", "UNKNOWN", **{DIGEST_FACT: "new"})
+    assert story.log.failed_digests == {"shop.1": "old"}
+    assert story.decide("shop.1").log.failed_digests == {}
+
+
+def test_only_a_known_and_different_digest_is_a_deviation():
+    assert "(digest old, now new)" in describe_changed_code("shop.1", "old", "new")
+    assert not describe_changed_code("shop.1", "old", "old")
+    assert not describe_changed_code("shop.1", None, "new")
+
+
+def test_every_id_gives_a_valid_unit_name_of_its_own():
+    ids = ["C.5", "my_shop.1", "my-shop.1", "a/t.py::test_a", "t.py::test_a($(id) é)", "x" * 300]
+    assert format_id_for_unit("F6-3.a") == "F6-3-a"
+    names = {format_step_unit_name("20261229T233425Z-71750b", gate, 1) for gate in ids}
+    assert len(names) == len(ids)
+    for name in names:
+        assert name in build_transient_unit_request(runbook_cluster(), "rke-cp01", name).command

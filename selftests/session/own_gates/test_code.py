@@ -1,0 +1,86 @@
+"""Whether a gate's test has a body, and what changes the digest of its code."""
+
+import ast
+
+import pytest
+
+from rke2_acceptance.gates import code
+
+HELPER = """
+def read_mode(host):
+    return host.file("/token").mode
+"""
+SOURCE = '''
+from helper import read_mode as read
+MODE = 0o400
+
+@gate("a.1")
+def test_mode(host, limit):
+    """The token is private."""
+    assert read(host) == MODE, f"{host!r:>{limit}} has " f"{MODE:o} é" 'x'
+
+@pytest.fixture
+def limit():
+    return 3
+
+def test_other():
+    assert 1 == 1
+'''
+
+
+def compute_digest(source=SOURCE, helper=HELPER):
+    trees = [ast.parse(source), ast.parse(helper)]
+    line = source[: source.index("@gate")].count("\n") + 1
+    function = code.find_decorated_function(trees[0], line)
+    return code.compute_digest(function, [code.index_definitions(trees)])
+
+
+def test_the_digest_is_the_same_on_every_version_of_python():
+    assert compute_digest() == "007c2e580526c7df4f01909a55c29ffc2319d00ace3f869c1d94552ba5325da9"
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("MODE = 0o400", "# A comment.\n\nMODE = (\n    256  # Another.\n)"),
+        ('"a.1"', "u'a.1',"),
+        ("The token is private.", "Other words."),
+        ('has " f"{MODE', "has {MODE"),
+        ("assert 1 == 1", "assert 1 == 2"),
+    ],
+)
+def test_comments_formatting_and_other_tests_do_not_change_the_digest(old, new):
+    assert old in SOURCE
+    assert compute_digest(SOURCE.replace(old, new)) == compute_digest()
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("== MODE", ">= MODE"),
+        ("    assert read", "    return\n    assert read"),
+        ("0o400", "0o600"),
+        ("return 3", "return '3'"),
+        (".mode", ".exists"),
+    ],
+)
+def test_the_test_and_its_constants_fixtures_and_helpers_change_the_digest(old, new):
+    assert compute_digest(SOURCE.replace(old, new), HELPER.replace(old, new)) != compute_digest()
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [
+        ('"""A claim."""', False),
+        ('"""A claim."""; pass; ...', False),
+        ("return", False),
+        ("return None; assert False", False),
+        ("import os", False),
+        ("async def check(): assert False", False),
+        ("assert host", True),
+        ("pass; check(); return", True),
+        ("return check()", True),
+    ],
+)
+def test_which_tests_have_a_body(body, expected):
+    assert code.has_body(ast.parse(f"def test():\n    {body}").body[0]) is expected

@@ -38,6 +38,18 @@ def has_body(function: Function) -> bool:
     return False
 
 
+def is_generator(function: Function) -> bool:
+    """Return whether the function has a `yield` of its own, so that a call runs none of it."""
+    pending: list[ast.AST] = list(function.body)
+    while pending:
+        node = pending.pop()
+        if isinstance(node, ast.Yield | ast.YieldFrom):
+            return True
+        if not isinstance(node, Function | ast.Lambda):
+            pending += ast.iter_child_nodes(node)
+    return False
+
+
 def _does_nothing(node: object) -> bool:
     """Return whether the node is `pass`, or a constant by itself, such as a docstring or `...`."""
     return isinstance(node, ast.Pass) or (

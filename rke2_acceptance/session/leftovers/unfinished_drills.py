@@ -274,6 +274,9 @@ def recover_unfinished_drills(run: RunState) -> None:
     own_ids = dict.fromkeys(undo.gate.removesuffix(UNDO_SUFFIX) for undo in own_undos)
     run.notes += map(_format_own_changes_reminder, own_ids)
     drills = [drill for drill in list_abandoned_drills(run) if drill.gate not in own_ids]
+    if own_ids:
+        # Their latch would be taken for a harmless leftover of an older plain drill.
+        drills = [drill for drill in drills if not drill.is_plain]
     if not drills:
         return
     targets = [(drill, _find_target_worker(drill, run.cluster)) for drill in drills]

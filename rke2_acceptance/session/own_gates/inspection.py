@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 DIGEST: Final = pytest.StashKey[str]()
 """The digest of the code of a user's gate."""
-_EMPTY_TEST_LOCATION: Final = pytest.StashKey[str]()
+_BODY_PROBLEM: Final = pytest.StashKey[Finding]()
 
 
 def inspect_gates(items: Iterable[pytest.Item]) -> None:
@@ -48,8 +48,8 @@ def inspect_gates(items: Iterable[pytest.Item]) -> None:
         function = code.find_decorated_function(parse(path), line)
         if function is None:
             continue
-        if not code.has_body(function):
-            item.stash[_EMPTY_TEST_LOCATION] = format_location(path, function.lineno)
+        if problem := _check_body(function, format_location(path, function.lineno)):
+            item.stash[_BODY_PROBLEM] = problem
         if gate.is_declared:
             indexes = [index_file(path), index_helpers(_find_root(item))]
             item.stash[DIGEST] = code.compute_digest(function, indexes)
@@ -57,11 +57,20 @@ def inspect_gates(items: Iterable[pytest.Item]) -> None:
 
 def require_body(item: pytest.Item) -> None:
     """Raise `InconclusiveError` if the gate's test would pass without having checked anything."""
-    if location := item.stash.get(_EMPTY_TEST_LOCATION, None):
+    if problem := item.stash.get(_BODY_PROBLEM, None):
+        raise InconclusiveError(problem)
+
+
+def _check_body(function: code.Function, location: str) -> Finding | None:
+    """Return a finding if a call of the test would run no statement of it, or else None."""
+    if not code.has_body(function):
         hint = Fix("write its assertions, or have it take `statement` to make it a sign-off")
-        raise InconclusiveError(
-            Finding(f"the test at {location} has no body, so it checks nothing", hint=hint)
-        )
+        return Finding(f"the test at {location} has no body, so it checks nothing", hint=hint)
+    # pytest refuses a generator itself, unless a decorator hides it.
+    if code.is_generator(function):
+        hint = Fix("move the `yield` to a fixture")
+        return Finding(f"the test at {location} is a generator, so its body never runs", hint=hint)
+    return None
 
 
 def _find_root(item: pytest.Item) -> Path:

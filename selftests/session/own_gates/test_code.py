@@ -84,3 +84,11 @@ def test_the_test_and_its_constants_fixtures_and_helpers_change_the_digest(old, 
 )
 def test_which_tests_have_a_body(body, expected):
     assert code.has_body(ast.parse(f"def test():\n    {body}").body[0]) is expected
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [("with host: yield", True), ("yield from ()", True), ("def inner(): yield", False)],
+)
+def test_which_tests_are_generators(body, expected):
+    assert code.is_generator(ast.parse(f"def test():\n    {body}").body[0]) is expected

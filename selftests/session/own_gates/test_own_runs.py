@@ -29,6 +29,14 @@ CHECKS = '''
 
     @gate("array.5")
     def test_without_a_body(): ...
+
+    def ignore_result(test):
+        def test_wrapper(): test()
+        return test_wrapper
+
+    @gate("array.6")
+    @ignore_result
+    def test_generator(): yield
 '''
 DRILL = """
     @pytest.mark.destructive
@@ -57,14 +65,14 @@ def test_a_runbook_is_planned_run_edited_and_adopted(repository):
     repository.run("-m", "gate_shop", "--authorize=Ana", status=1)
     found = repository.verdicts
     assert (found["array.1[server-3]"], found["shop.1[server-1]"]) == ("PASS", "BLOCKED")
-    assert [found[f"array.{number}"] for number in (2, 3, 4, 5)] == ["UNKNOWN"] * 4
+    assert [found[f"array.{number}"] for number in range(2, 7)] == ["UNKNOWN"] * 5
 
     repository.write(CHECKS.partition('@gate("array.3")')[0], "array/test_gates.py")
     sign_off = ("--attest=array.2=ticket 12", "--operator=Ana")
     output = repository.run("runbook/array/test_gates.py", "-k", "signed", *sign_off)
     assert "array.3 was removed" in output
     removed = [line["gate"] for line in repository.lines if line["kind"] == "deviation"]
-    assert removed == ["array.3", "array.4", "array.5"]
+    assert removed == ["array.3", "array.4", "array.5", "array.6"]
 
     repository.run("adopt", "shop", "--by=Ana", "--record=ticket 13", is_command=True)
     assert repository.verdicts["shop.1[server-3]"] == "ATTESTED"

@@ -58,6 +58,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'health on broken pods' $(python) -m machines acceptance --fault pod-health
 	@.ci/step 'the network test under real faults' $(python) -m machines acceptance --fault pod-network
 	@.ci/step 'the causes of real faults' $(python) -m machines acceptance --fault pod-causes
+	@.ci/step 'a failed chart upgrade' $(python) -m machines acceptance --fault pod-charts
 	@.ci/step 'a stopped server on real pods' $(python) -m machines acceptance --fault pod-outage
 	@.ci/step 'health with only a kubeconfig' $(python) -m machines acceptance --fault pod-kubeconfig
 	@.ci/step 'hardened hosts' $(python) -m machines acceptance --fault hardened

@@ -35,6 +35,7 @@ class Stage(StrEnum):
         POD_NETWORK: On real pods, the network command under real faults.
         POD_CAUSES: On real pods, the faults whose cause the first card must name.
         POD_KUBECONFIG: On real pods, health with only the read-only role, under an audit log.
+        POD_CHARTS: On real pods, a chart upgrade that fails although its Job completes.
         POD_OUTAGE: On real pods, C.6 with and without an agent that needs the stopped server.
         HARDENED: On real pods, nodes without TCP forwarding and with a sudo password.
         ROLL_CHECKS: On real pods, a roll that a custom check and the network test stop.
@@ -63,6 +64,7 @@ class Stage(StrEnum):
     POD_NETWORK = "pod-network"
     POD_CAUSES = "pod-causes"
     POD_KUBECONFIG = "pod-kubeconfig"
+    POD_CHARTS = "pod-charts"
     POD_OUTAGE = "pod-outage"
     HARDENED = "hardened"
     ROLL_CHECKS = "roll-checks"

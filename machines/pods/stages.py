@@ -8,6 +8,7 @@ from machines import dirs
 from machines.health import require_health_passes
 from machines.pods import (
     causes,
+    chart_upgrades,
     controller,
     hardened,
     health,
@@ -45,6 +46,7 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.PODS: _verify_basics,
     Stage.POD_HEALTH: health.verify_broken_pods,
     Stage.POD_NETWORK: network.verify_all,
+    Stage.POD_CHARTS: chart_upgrades.verify_chart_upgrades,
     Stage.HARDENED: hardened.verify_hardened_hosts,
     Stage.ROLL_CHECKS: roll_checks.verify_roll_checks,
     Stage.POD_UPGRADE: upgrade.verify_upgrade,

@@ -25,6 +25,10 @@ from pkgutil import walk_packages
 
 import pytest
 
+from selftests import preloading
+
+PATTERNS = preloading.CompiledPatterns()
+
 
 class PreloadPlugin:
     """A plugin that imports the lazily imported modules while assertion rewriting is on."""
@@ -44,22 +48,14 @@ def main():
             ["-p", "no:cacheprovider", "--collect-only", "tests"], plugins=[PreloadPlugin()]
         )
     import_module("rke2_acceptance.lab.child_process")._spawn_lab = ForkedLab
-    _load_report_templates()
-    # Reading the suite's own words for the redactor would take a fifth of each run.
-    import_module("rke2_acceptance.applylog.redaction.suite_text")._load_vocabulary()
+    preloading.preload()
     gc.freeze()
     for line in sys.stdin:
         print(json.dumps(_run_pytest(**json.loads(line))), flush=True)
+        PATTERNS.load()
 
 
-def _load_report_templates():
-    """Load the templates of the HTML reports, which every run would otherwise load again."""
-    environment = import_module("rke2_acceptance.report.pages.templating").get_jinja_environment()
-    for name in environment.list_templates(extensions=["html"]):
-        environment.get_template(name)
-
-
-def _run_pytest(arguments, environment, cwd, limit, is_command=False):
+def _run_pytest(arguments, environment, cwd, limit, *, writes_log_page, is_command=False):
     """Run pytest in a forked process and return its exit status and output.
 
     The process is killed after `limit` seconds. With `is_command`, the arguments are those of
@@ -74,11 +70,16 @@ def _run_pytest(arguments, environment, cwd, limit, is_command=False):
         os.environ.update(environment)
         os.chdir(cwd)
         sys.path[:0] = filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))
+        if not writes_log_page:
+            render = import_module("rke2_acceptance.report.pages.render")
+            render.render_log_page = lambda *_arguments, **_options: ""
+        sys.argv = ["rke2-acceptance" if is_command else "pytest", *arguments]
         if is_command:
-            sys.argv = ["rke2-acceptance", *arguments]
-            return import_module("rke2_acceptance.cli").main()
-        sys.argv = ["pytest", *arguments]
-        return pytest.main(arguments)
+            status = import_module("rke2_acceptance.cli").main()
+        else:
+            status = pytest.main(arguments)
+        PATTERNS.save()
+        return status
 
     read_fd, write_fd = os.pipe()
     pid = _fork(run, os.open(os.devnull, os.O_RDONLY), write_fd, os.dup(write_fd))

@@ -12,8 +12,6 @@ from rke2_acceptance.lab.model.world import ConnectionAttempt, TcpOutcome
 from rke2_acceptance.restore.scripts import STATE_DIR
 from selftests.restore.harness import AGENT, CONFIG, FIRST, SECOND, SERVER_DIR, THIRD
 
-pytestmark = pytest.mark.thorough
-
 
 def test_everything_that_would_fail_a_step_is_reported_at_once(lab, monkeypatch):
     lab.on(FIRST, f"echo 'log: /var/log/rke2.log' >> {CONFIG}")
@@ -51,6 +49,7 @@ def test_one_call_names_every_missing_declaration(lab):
     assert '--accept="loss:' in result.text
 
 
+@pytest.mark.thorough
 def test_an_old_killall_refuses_a_rollback_but_is_never_run_in_a_plain_restore(lab):
     old_killall(lab.world, SECOND)
     database_mounted(lab.world, SECOND)
@@ -60,6 +59,7 @@ def test_an_old_killall_refuses_a_rollback_but_is_never_run_in_a_plain_restore(l
     assert "wal" in lab.on(SECOND, f"ls {SERVER_DIR}/db/etcd/member")
 
 
+@pytest.mark.thorough
 def test_the_precondition_for_killall_is_observed_again_before_the_stop(lab):
     lab.begin(is_rollback=True)
     old_killall(lab.world, AGENT)

@@ -9,7 +9,6 @@ from rke2_acceptance.restore import scripts
 from rke2_acceptance.restore.state import NodeSettings, NodeState
 from selftests.restore.test_node_script import PASSWORD, REFUSED, SNAPSHOT, Server
 
-pytestmark = pytest.mark.thorough
 # The last assignment of a setting counts, and `set_value` adds one above the steps.
 PRELUDE = r"""
 cd "$ROOT"

@@ -21,7 +21,6 @@ from rke2_acceptance.restore.observation import parse_node_state
 from rke2_acceptance.restore.state import NodeSettings
 from selftests.health.harness import load_example
 
-pytestmark = pytest.mark.thorough
 SNAPSHOT = b"\0a snapshot\n"
 PASSWORD = "with:colon $and \\n"
 REFUSED = 75

@@ -16,7 +16,6 @@ from rke2_acceptance.restore.state import AttemptRecord, EtcdMember, RestoredObj
 from rke2_acceptance.restore.way_back import choose_way_back
 from selftests.restore.harness import AGENT, FIRST, SECOND, THIRD, RestoreLab
 
-pytestmark = pytest.mark.thorough
 OTHER_AGENT = "rke-platform02"
 STAGES = (
     *("guard", "save", "upload", "stop", "set-aside", "reset", "start", "one agent", "agents"),

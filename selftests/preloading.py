@@ -1,0 +1,84 @@
+"""Does once, in the warm process, the work that would be the same in each of its runs."""
+
+import importlib.metadata
+import pickle
+import re
+import tempfile
+from contextlib import suppress
+from functools import cache
+from importlib import import_module
+
+import pytest_html.plugin
+
+# Each of these caches something that it reads from the package's own files.
+LOADERS = {
+    "applylog.redaction.suite_text": "_load_vocabulary",
+    "applylog.state.checkpoint": "_hash_sources",
+    "health.examination.known_causes": "load_known_lines",
+    "inventory.finding_catalog": "load_catalog",
+    "lab.components.argocd.manifest": "get_manifest_sha256",
+    "rolls.releases": "load_releases",
+}
+
+
+def preload():
+    """Fill the caches that a forked run inherits."""
+    for module, function in LOADERS.items():
+        getattr(import_module(f"rke2_acceptance.{module}"), function)()
+    _load_report_templates()
+    _cache_syntax_trees()
+    _cache_package_metadata()
+
+
+def _load_report_templates():
+    """Compile the templates of the HTML reports, including pytest-html's."""
+    environment = import_module("rke2_acceptance.report.pages.templating").get_jinja_environment()
+    for name in environment.list_templates(extensions=["html"]):
+        environment.get_template(name)
+    template = pytest_html.plugin._read_template([f"{pytest_html.__path__[0]}/resources"])
+    pytest_html.plugin._read_template = lambda _paths: template
+
+
+def _cache_syntax_trees():
+    """Parse the built-in tests, in which each run of gates looks for declarations."""
+    sources = import_module("rke2_acceptance.gates.sources")
+    parse_file = sources._parse_file
+    walk_statements = sources._walk_statements
+    trees = {path: parse_file(path) for path in sources._list_python_files(sources.TESTS_DIR)}
+    sources._parse_file = lambda path: trees.get(path) or parse_file(path)
+    sources._walk_statements = cache(lambda scope: tuple(walk_statements(scope)))
+    sources._list_assignments = cache(sources._list_assignments)
+    sources.read_declarations(None)
+
+
+def _cache_package_metadata():
+    """Parse the metadata of pytest's plugins, whose names and versions pytest reads often."""
+    distribution_class = importlib.metadata.PathDistribution
+    parse_metadata = distribution_class.metadata.fget
+    parsed = {
+        distribution._path: parse_metadata(distribution)
+        for distribution in importlib.metadata.distributions()
+    }
+    distribution_class.metadata = property(
+        lambda distribution: parsed.get(distribution._path) or parse_metadata(distribution)
+    )
+
+
+class CompiledPatterns:
+    """Passes the regular expressions that one run has compiled on to the later runs."""
+
+    def __init__(self):
+        re._MAXCACHE = 10_000
+        self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+
+    def save(self):
+        """Write down the patterns of the run that is ending."""
+        self._file.write(pickle.dumps(list(re._cache.values())))
+
+    def load(self):
+        """Compile the saved patterns in the warm process. A killed run may have saved none."""
+        self._file.seek(0)
+        with suppress(EOFError, pickle.UnpicklingError):
+            pickle.loads(self._file.read())
+        self._file.seek(0)
+        self._file.truncate()

@@ -40,7 +40,9 @@ def run_command_line() -> int:
         status = _dispatch(sys.argv[1:])
         sys.stdout.flush()
     except UsageError as error:
-        print(f"ERROR: {error}", file=sys.stderr)
+        from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
+
+        print(f"ERROR: {hide_refused_values(str(error), sys.argv[1:])}", file=sys.stderr)
         return _USAGE_ERROR_STATUS
     except BrokenPipeError:
         # The reader has gone, as in `list | head`. Python would flush again at exit, and complain.

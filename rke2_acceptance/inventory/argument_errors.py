@@ -6,6 +6,7 @@ import argparse
 import re
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from rke2_acceptance.inventory.plain_values import is_plain_value
 from rke2_acceptance.inventory.text import MAX_ARGUMENT_LENGTH, find_similar, sanitize
 
 if TYPE_CHECKING:
@@ -21,6 +22,9 @@ _OTHER_TOOLS_NAMES: Final = {
     "--skip-check": ("exclude",),
 }
 """What people who are used to kubectl or Ansible may type for each option."""
+_INVALID_VALUE: Final = re.compile(
+    r"(?P<problem>argument \S+: invalid [\w ]+): ['\"](?P<value>.*)['\"](?P<choices> \(choose .*|)"
+)
 _MIN_SIMILARITY: Final = 0.65
 _MAX_MESSAGE_LENGTH: Final = 200
 
@@ -65,6 +69,8 @@ def explain_unknown_arguments(arguments: list[str], options: Collection[str], co
     """Return the error for the first unknown option, without its value, which may be secret."""
     argument = next((word for word in arguments if word.startswith("-")), arguments[0])
     name = sanitize(argument.partition("=")[0], MAX_ARGUMENT_LENGTH)
+    if not is_plain_value(argument.partition("=")[0]):
+        return f"unexpected argument, which may be a secret. See `{command} --help`."
     if not name.startswith("-"):
         advice = f"Did you mean --cluster={name}?" if "--cluster" in options else ""
         return f"unexpected argument `{name}`. {advice or f'See `{command} --help`.'}"
@@ -84,4 +90,6 @@ def explain_argparse_error(message: str, options: Collection[str], command: str)
         message = f"{match[1]} takes no value"
     elif match := re.match(r"argument (\S+): expected one argument", message):
         message = f"{match[1]} needs a value"
+    elif (match := _INVALID_VALUE.fullmatch(message)) and not is_plain_value(match["value"]):
+        message = match["problem"] + match["choices"]
     return f"{sanitize(message, _MAX_MESSAGE_LENGTH)}. See `{command} --help`."

@@ -38,7 +38,7 @@ SECRET_FILE_OPTIONS: Final = {
     # A webhook that cannot be notified must not keep the cluster from being checked.
     "--webhook-file": SecretFile("URL", is_required=False),
 }
-_SECRET_FORMAT: Final = re.compile(r"://|-----BEGIN |::(server|node):|^K10[0-9a-f]{8}")
+_SECRET_FORMAT: Final = re.compile(r"\n|://|-----BEGIN |::(server|node):|^K10[0-9a-f]{8}")
 _LONG_WORD: Final = re.compile(r"[A-Za-z0-9+]{16,}")
 _PADDED_BASE64: Final = re.compile(r"[A-Za-z0-9+/]{20,}={1,2}")
 

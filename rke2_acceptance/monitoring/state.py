@@ -5,6 +5,8 @@ used, or when a broken inventory hides the cluster's name.
 """
 
 import fcntl
+import hashlib
+import os
 import re
 from collections import defaultdict
 from contextlib import ExitStack, suppress
@@ -15,10 +17,12 @@ import msgspec
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.private_directory import PrivateDirectory
+from rke2_acceptance.inventory.plain_values import is_plain_text
 from rke2_acceptance.monitoring.result import Result
 
 STATE_DIRECTORY: Final = "_monitoring"
 """The name of the directory below `--reports`. No cluster's name starts with an underscore."""
+_TARGET_NAME: Final = re.compile(r"lab|ssh:\w[\w.@-]*|[\w ./~-]+\.(?:ya?ml|json)")
 
 
 class OpenFinding(msgspec.Struct, frozen=True):
@@ -44,7 +48,8 @@ class MonitoringState(msgspec.Struct):
 
     Attributes:
         inventory: The inventory of the last run. It identifies the cluster when it is broken.
-        guessed: Whether `cluster` is only the inventory's file name, since it never loaded.
+            If `guessed` is set, it is only a digest.
+        guessed: Whether `cluster` is only a guess, since the inventory never loaded.
         open: The findings that the metrics show, by id.
         announced: The findings that were sent to the webhook or still have to be, by id.
     """
@@ -101,11 +106,13 @@ def load_state(reports: Path, cluster: str | None, inventory: str) -> Monitoring
             with suppress(msgspec.DecodeError, UnicodeError):
                 state = msgspec.json.decode(directory.read(name) or b"", type=MonitoringState)
                 states += [state] if name == f"{state.cluster}.json" else []
-    same_inventory = [state for state in states if state.inventory == inventory]
+    digest = hashlib.sha256(inventory.encode(errors="replace")).hexdigest()
+    same_inventory = [state for state in states if state.inventory in {inventory, digest}]
     if cluster is None:
-        name = re.sub(r"[^A-Za-z0-9._-]", "_", Path(inventory).stem)[:100] or "unknown"
+        # The run may have been refused because an option has a secret in place of a path.
+        name = _guess_name(reports, inventory) or f"unknown-{digest[:4]}"
         candidates = same_inventory + [state for state in states if state.cluster == name]
-        return next(iter(candidates), MonitoringState(name, inventory, guessed=True))
+        return next(iter(candidates), MonitoringState(name, digest, guessed=True))
     state = next(
         (state for state in states if state.cluster == cluster), MonitoringState(cluster, inventory)
     )
@@ -115,6 +122,18 @@ def load_state(reports: Path, cluster: str | None, inventory: str) -> Monitoring
             directory.remove(f"{other.cluster}.json")
     state.inventory, state.guessed = inventory, False
     return state
+
+
+def _guess_name(reports: Path, inventory: str) -> str:
+    """Return a name for a cluster that is evidently given by a file or a host, or else ""."""
+    if not inventory:
+        return "unknown"
+    is_file = os.path.isfile(os.path.normpath(reports / inventory))  # noqa: PTH113
+    file_name = inventory.rpartition("/")[2]
+    is_named = _TARGET_NAME.fullmatch(inventory) and is_plain_text(file_name)
+    if not (is_file or is_named):
+        return ""
+    return re.sub(r"[^A-Za-z0-9._-]", "_", Path(inventory).stem)[:100]
 
 
 def save_state(reports: Path, state: MonitoringState) -> None:

@@ -1,4 +1,4 @@
-"""Helpers for parsers whose input contains secrets."""
+"""The names that mean a secret, and helpers for parsers whose input contains secrets."""
 
 from __future__ import annotations
 
@@ -15,12 +15,49 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 
+SECRET_KEYWORDS: Final = (
+    r"pass(?:word|wd|phrase|code)|auth[_-]?pass|pwd|secret|token|api[_-]?key|access[_-]?key"
+    r"|private[_-]?key|user[_-]?key|encryption[_-]?key|signing[_-]?key|dockerconfigjson"
+    r"|credentials?|client-key-data|client-certificate-data|certificate-authority-data"
+    r"|(?<=[a-z0-9][_-])pass(?![a-z])"
+)
+"""The one list of names that mean a secret: in a text, a setting, a variable or an option."""
+SECRET_NAME_SUFFIX: Final = r"(?:s|[_-]?hash|[_-]?key|[_-]?value|[_-]?data|[_-]?id)?\d{0,3}"
+_SECRET_NAME: Final = re.compile(rf"(?i)(?:{SECRET_KEYWORDS}){SECRET_NAME_SUFFIX}$")
+_SECRET_VARIABLE_ENDING: Final = re.compile(r"(?:(?i:[_-](?:key|pat)|sshpass)|[a-z]Key)\d*$")
+"""Matches endings that mean a secret only in a variable. A label or a taint has a `key` too."""
+
 _NEXT_URL: Final = re.compile(r"[,\s](?=[a-z]{1,16}://)")
 _SCHEME: Final = re.compile(r"[^:]*+://")
 _PASSWORD_PARAMETER: Final = re.compile(r"(?i)(?:password|pwd)=('[^']++|[^&\s]++)")
 
 _listeners: set[Callable[[str], object]] = set()
 _password_listeners: set[Callable[[str, str], object]] = set()
+_reply_listeners: set[Callable[[str, bool], object]] = set()
+
+
+def is_secret_name(name: str) -> bool:
+    """Return whether the name of a field, a setting or a file says that it holds a secret."""
+    return _SECRET_NAME.search(name) is not None
+
+
+def is_secret_variable(name: str) -> bool:
+    """Return whether the name of an environment variable or an option says that it is secret."""
+    return is_secret_name(name) or _SECRET_VARIABLE_ENDING.search(name) is not None
+
+
+def add_reply_listener(listener: Callable[[str, bool], object]) -> None:
+    """Call the function with the arguments of `register_reply` from now on."""
+    _reply_listeners.add(listener)
+
+
+def register_reply(text: str, *, is_secret: bool) -> None:
+    """Have the secrets in a host's output redacted also where a test shows them without a name.
+
+    With `is_secret`, the output is the content of a token, password or key file.
+    """
+    for listener in _reply_listeners:
+        listener(text, is_secret)
 
 
 def add_secret_listener(listener: Callable[[str], object]) -> None:

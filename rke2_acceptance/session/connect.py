@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.queries.secrets import add_password_listener, add_secret_listener
+from rke2_acceptance.applylog.redaction.replies import learn_from_reply
+from rke2_acceptance.queries.secrets import (
+    add_password_listener,
+    add_reply_listener,
+    add_secret_listener,
+)
 from rke2_acceptance.session.sudo_password import load_sudo_password
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
@@ -35,6 +40,7 @@ def listen_for_secrets() -> None:
     """Redact every secret and password that a query of this run comes across."""
     add_secret_listener(REDACTOR.add_secret)
     add_password_listener(REDACTOR.add_password)
+    add_reply_listener(learn_from_reply)
 
 
 def create_client(cluster: Cluster, live: LiveLine) -> RemoteClient:

@@ -6,13 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.applylog.redaction.repeated_input import REPEATED_INPUT_RULES
 from rke2_acceptance.applylog.redaction.rules import REDACTION_RULES
 from rke2_acceptance.applylog.redaction.secret_names import (
-    SECRET_KEYWORDS,
     SECRET_NAME_PATTERN,
     find_secret_names,
     fold_case,
 )
+from rke2_acceptance.queries.secrets import SECRET_KEYWORDS
 
 PIECES = sorted({*re.findall("[a-z-]{3,}", SECRET_KEYWORDS), *"_- :x\u0130\xdf"})
 
@@ -38,6 +39,6 @@ def test_folding_keeps_the_length_and_agrees_with_patterns_that_ignore_case():
 
 
 def test_a_rules_keywords_are_in_its_pattern():
-    for rule in REDACTION_RULES:
+    for rule in (*REDACTION_RULES, *REPEATED_INPUT_RULES):
         source = re.sub(r"\[([a-z])\1\]", r"\1", rule.pattern.pattern.lower())
         assert all(keyword in source for keyword in rule.keywords), source

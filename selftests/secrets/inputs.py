@@ -20,6 +20,55 @@ def test_login(cluster):
     print("logging in with", password)
     assert not password, f"seen-in-check {password} was refused"
 """
+OWN_GATES = """
+import subprocess
+
+import pytest
+import yaml
+
+from rke2_acceptance.api import gate, phase
+
+phase("site", "Secrets that match no pattern")
+
+
+@pytest.fixture
+def settings(host):
+    with host.sudo():
+        text = host.file("/etc/rancher/rke2/config.yaml.d/50-site.yaml").content_string
+    return yaml.safe_load(text)
+
+
+@pytest.fixture
+def checked_settings(settings):
+    assert f"seen-in-gate {{settings['agent-token']}} and a few words" == "changeme"
+
+
+@gate("site.1", on="server")
+def test_a_setting(host, settings):
+    assert settings["agent-token"][2:-2] == "changeme", settings["node-label"]
+
+
+@gate("site.2", on="server")
+def test_a_fixture(host, checked_settings):
+    assert host.run("true").rc == 0
+
+
+@gate("site.3", on="server")
+def test_a_passing_gate(host):
+    with host.sudo():
+        assert host.file("/etc/rancher/node/password").content_string
+        print(host.check_output("base64 /etc/rancher/node/password"))
+
+
+@gate("site.4")
+def test_an_error():
+    subprocess.run(["./seen-in-program", "{argument}"], executable="false", check=True)
+
+
+@gate("site.5")
+def test_a_status():
+    assert subprocess.run(["sh", "-c", "echo {output} >&2; exit 3"]).returncode == 0
+"""
 
 
 def write_inputs(planted, webhook_url):
@@ -33,6 +82,8 @@ def write_inputs(planted, webhook_url):
         "token": planted.values["the join token"],
         "webhook": webhook_url,
         "kubeconfig": json.dumps(_build_kubeconfig(planted)),
+        "site": json.dumps(_build_site_inventory()),
+        "site_files": json.dumps(_build_site_files(planted)),
     }
     inputs = {"planted": planted.scenario()}
     for name, content in contents.items():
@@ -42,20 +93,56 @@ def write_inputs(planted, webhook_url):
         inputs[name] = path
     inputs["checks"] = planted.folder / "test_site.py"
     inputs["checks"].write_text(CUSTOM_CHECK)
+    inputs["pasted_kubeconfig"] = f"users:\n- pw: {planted.plant('a refused option', PLAIN)}"
+    source = OWN_GATES.format(
+        argument=planted.plant("a subprocess's argument", PLAIN),
+        output=planted.plant("a subprocess's output", PLAIN),
+    )
+    (planted.folder / "gates").mkdir()
+    (planted.folder / "gates" / "test_gates.py").write_text(source)
     password = planted.plant("an option", IN_URL)
     inputs["text"] = f"seen-in-option https://ada:{password}@wiki.example.com/changes"
     return inputs
 
 
+def _build_site_inventory():
+    """Return the inventory of a cluster with one server and its own gates."""
+    server = {"name": "server-1", "role": "server", "address": "192.0.2.11"}
+    return {
+        "name": "site",
+        "parts": [],
+        "gates": ["gates"],
+        "ssh": {"user": "ada"},
+        "nodes": [server],
+    }
+
+
+def _build_site_files(planted):
+    """Return a scenario with the files that `OWN_GATES` read."""
+    token = planted.plant("a setting that a gate reads", PLAIN)
+    files = {
+        "/etc/rancher/rke2/config.yaml.d/50-site.yaml": (
+            f"agent-token: {token}\nnode-label: seen-in-file\n"
+        ),
+        "/etc/rancher/node/password": planted.plant("a node's password", PLAIN),
+    }
+    faults = [
+        {"file-on-host": {"host": "server-1", "path": path, "text": text, "mode": "0600"}}
+        for path, text in files.items()
+    ]
+    return {"name": "secrets in files", "faults": faults}
+
+
 def _build_kubeconfig(planted):
-    """Return a kubeconfig whose plugin fails, and repeats the secrets that it was given."""
+    """Return a kubeconfig whose plugin fails, and prints secrets that the suite cannot know."""
+    unknown = planted.plant("a plugin's stderr", PLAIN)
     secret = planted.plant("a plugin's environment", AWKWARD)
     password = planted.plant("a kubeconfig's proxy", PLAIN)
     plugin = {
         "apiVersion": "client.authentication.k8s.io/v1",
         "interactiveMode": "Never",
         "command": "sh",
-        "args": ["-c", 'echo "seen-in-plugin $CLIENT_SECRET was refused" >&2; exit 1'],
+        "args": ["-c", f'echo "$CLIENT_SECRET and {unknown} were refused" >&2; exit 1'],
         "env": [{"name": "CLIENT_SECRET", "value": secret}],
     }
     server = {"server": "https://127.0.0.1:1", "proxy-url": f"http://ada:{password}@127.0.0.1:1"}
@@ -169,6 +256,7 @@ def _break_pods(planted):
     system_lines = [
         f"+ helm install --set mail={planted.plant('a shell trace', PLAIN)} || echo failed",
         f'192.0.2.1 - - "GET /error/{planted.plant("an access log", PLAIN)} HTTP/1.1" 500 0',
+        f"Error: yaml: invalid map key: {planted.plant('a value in an error of Helm', PLAIN)}",
         f"Error: seen-in-pod_log https://ada:{password}@charts.example.com",
     ]
     system = {"label": "component=kube-scheduler", "node": "rke-cp03"}
@@ -191,10 +279,12 @@ def _build_pod_errors(planted):
         "lastState": {"terminated": {"exitCode": 1, "message": message}},
     }
     password = planted.plant("the event of a crashing pod", IN_URL)
+    command = f"shop --login {planted.plant('the command line of a tenant', PLAIN)}"
+    runc_error = f'exec: "{command}": executable file not found in $PATH'
     event = {
         "type": "Warning",
         "reason": "Failed",
-        "message": f"seen-in-warning https://ada:{password}@shop.example.com",
+        "message": f"seen-in-warning https://ada:{password}@shop.example.com: {runc_error}",
         "involvedObject": {"kind": "Pod", "namespace": "default", "name": "shop"},
     }
     pod = {"status": {"phase": "Running", "containerStatuses": [status]}}

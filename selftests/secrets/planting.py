@@ -226,8 +226,11 @@ def _is_output(path):
     """Return whether the suite wrote this file, or whether it is a part of the simulated cluster.
 
     The lab's command log counts, because a secret must never be part of a command line. So does
-    the state of a roll or a restore, which is stored on a host. The lab's snapshot is an input.
+    the state of a roll or a restore, which is stored on a host. The lab's snapshot is an input,
+    and so is the source code of a user's gates.
     """
+    if path.parts[0] == "gates":
+        return False
     if path.parts[:2] == ("reports", ".lab"):
         is_state = path.parts[2] in {"rolls", "restore-state.json"}
         return is_state or path.name.endswith("commands.jsonl")

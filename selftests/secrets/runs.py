@@ -30,6 +30,7 @@ WORKING = f"{LAB} --scenario={{planted}} --junitxml=junit.xml"
 BROKEN = f"{WORKING} --scenario={{broken}}"
 CRASHING = f"{BROKEN} --scenario={{pods}}"
 SUDO = "--scenario={sudo} --sudo-password-file={sudo_password}"
+OWN_GATES = f"{LAB} --lab-inventory={{site}} --scenario={{site_files}} --junitxml=junit.xml"
 MONITORING = "--prometheus=health.prom --webhook-file={webhook}"
 RESTORE = "--snapshot=rehearsal --server=rke-cp01 --token-file={token} --authorize=Ada"
 SNAPSHOT = "../reports/lab/restore/rehearsal"
@@ -51,7 +52,8 @@ SEQUENCES = {
             1,
             CONSOLE_AND_JUNIT,
         ),
-        Run(f"health --kubeconfig={{kubeconfig}} --reports=../other {MONITORING}", "plugin", 1),
+        Run(f"health --kubeconfig={{kubeconfig}} --reports=../other {MONITORING}", status=1),
+        Run(f"health --kubeconfig={{pasted_kubeconfig}} --reports=../other {MONITORING}", status=4),
         Run(f"status --all {LAB}", "config"),
         Run(f"log status {LAB}", "config"),
         Run(f"log show --gate=H16 {LAB}", "condition"),
@@ -71,6 +73,9 @@ SEQUENCES = {
         Run(f"run c {BROKEN}", "config stderr", 1),
         # A webhook gets only headlines. Those of a custom check can have any text.
         Run(f"health H16 {{checks}} {WORKING} {MONITORING}", "check", 1, ("the webhook",)),
+    ],
+    "a user's gates": [
+        Run(f"-m gate_site {OWN_GATES}", "gate file program", 1, CONSOLE_AND_JUNIT),
     ],
     "upgrade": [
         Run(f"upgrade check {VERSION} --json {CRASHING}", IN_OBJECTS, 1, CONSOLE_AND_JUNIT),

@@ -154,7 +154,9 @@ def test_a_plugin_that_fails_during_the_run_is_one_finding_and_nothing_is_sent(s
     results = site.connect(site.load(user=site.write_plugin(script))).send(REQUESTS).values()
     assert {type(result) for result in results} == {NoResponse}
     (finding,) = {result.reason for result in results}
-    assert "exited with status 3 (it printed: the session has expired;" in finding
+    assert "exited with status 3 (its error output may contain secrets" in finding
+    assert "the session has expired" not in finding
+    assert finding.hint.endswith("auth whoami")
     assert finding.cause.startswith("the credential plugin")
     assert (count_runs(site), site.api.accepted) == (1, 0)
 
@@ -236,8 +238,11 @@ def test_a_plugin_may_leave_a_helper_running_that_keeps_its_output_open(site):
 def test_a_plugin_that_hangs_is_ended_with_its_children(site):
     script = "exec 3> lifeline; echo 'Open the login page' >&2; sleep 600 & wait"
     with open_lifeline(site) as lifeline:
-        with pytest.raises(TransportError, match=r"timed out after 2 s .*Open the login page"):
+        with pytest.raises(
+            TransportError, match=r"timed out after 2 s .*only to a terminal"
+        ) as error:
             site.load(user=site.write_plugin(script)).log_in(timeout=2)
+        assert "Open the login page" not in str(error.value)
         assert read_when_ready(lifeline) == b""
 
 

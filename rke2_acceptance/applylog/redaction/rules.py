@@ -7,7 +7,7 @@ thing and is not its value.
 
 import re
 from bisect import bisect_left
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from rke2_acceptance.applylog.redaction.secret_names import (
@@ -59,6 +59,12 @@ _BARE_KEY: Final = re.compile(r"[ \t]*(?:- )?(?:export )?[\w.]*")
 _QUANTITY: Final = re.compile(r"\d{1,4}(?:[./]\d{1,4})?(?:%|[smhd]|[KMGT]i?B?)?")
 _STATUS_WORD: Final = re.compile(r"(?:OOM)?(?:[A-Z][a-z]{1,14}){1,5}")  # Degraded, CrashLoopBackOff
 _PASSWORD: Final = re.compile(r"(?i)(?:pass[a-z]*|pwd)\Z")
+_ENDS_WITH_TOKEN_IN_PROSE: Final = re.compile(
+    r"(?i)[a-z]{2}:? [\w-]{0,40}(?:token|secret|credential)s?\Z"
+)
+_ERROR_SOURCE: Final = re.compile(r"(?:x509|tls|oauth2|oidc|https?|net/http):")
+_END_OF_MESSAGE: Final = re.compile(r"""(?:\\*["']|\\n|[;\]])[\s,}\]"'\\]*(?:"\w+":.*)?\Z""")
+_NEXT_WORD: Final = re.compile(r" [a-z]{2,14}\b")
 _PUNCTUATION: Final = ".,:;()`"
 
 _MAX_FIELD_GAP = 512  # characters between the name and the value of one field
@@ -118,36 +124,51 @@ class Rule(NamedTuple):
     Attributes:
         keywords: Texts in lower case, one of which is part of every match. Looking for them is
             much faster than a search for a pattern that does not start with a fixed text.
+        is_harmless: Says whether a match must be kept.
     """
 
     pattern: re.Pattern[str]
     replacement: str
     keywords: tuple[str, ...] = ("",)
+    is_harmless: Callable[[re.Match[str]], bool] | None = None
 
 
-def _build_prefix_rule(pattern: str, *keywords: str, suffix: str = "") -> Rule:
+def build_prefix_rule(
+    pattern: str,
+    *keywords: str,
+    suffix: str = "",
+    is_harmless: Callable[[re.Match[str]], bool] | None = None,
+) -> Rule:
     """Return a rule that hides the text between the pattern's first group and `suffix`."""
     replacement = rf"\g<1>{REDACTED_MARKER}{suffix}"
-    return Rule(re.compile(f"{pattern}{suffix}"), replacement, keywords or ("",))
+    return Rule(re.compile(f"{pattern}{suffix}"), replacement, keywords or ("",), is_harmless)
+
+
+def _is_about_authorization(match: re.Match[str]) -> bool:
+    """Return whether `authorization:` is followed by a sentence, and not by a header's value."""
+    if not _starts_like_sentence(match["value"]):
+        return False
+    # A token can be an ordinary word, but it is then the last one.
+    return not match["scheme"] or bool(_NEXT_WORD.match(match.string, match.end()))
 
 
 _PROSE_RULES = (
-    _build_prefix_rule(
+    build_prefix_rule(
         rf"(?i)(\b(?:pass(?:word|wd|phrase)|token){_CONNECTING_WORDS}){_RANDOM_LOOKING_WORD}",
         "pass",
         "token",
     ),
     # Names of Secrets are in lower case.
-    _build_prefix_rule(
+    build_prefix_rule(
         rf"(\b[Ss]ecret{_CONNECTING_WORDS})(?=[\w~+.=-]{{0,64}}?[A-Z])(?=[\w~+.=-]{{0,64}}?[a-z]){_RANDOM_LOOKING_WORD}",
         "secret",
     ),
-    _build_prefix_rule(
+    build_prefix_rule(
         rf"(?i)(\bsecret[ \t]{{1,4}}value[ \t]{{1,4}}(?:(?:is|was)[ "
         rf"\t]{{1,4}})?){_NOT_REDACTED}\S++",
         "secret",
     ),
-    _build_prefix_rule(
+    build_prefix_rule(
         r"(?i)(\b(?:pass(?:word|wd|phrase)|identified(?:[ \t]{1,4}with[ \t]{1,4}\S{1,64})?"
         rf"[ \t]{{1,4}}by)[ "
         rf"\t]{{1,4}}(?P<q>{QUOTE_PATTERN})){_NOT_REDACTED}(?:(?!(?P=q))[^\n]){{1,512}}",
@@ -161,37 +182,37 @@ _SECRET_ARGUMENT = rf"{_NOT_REDACTED}[^\s|;&]++"
 
 _OPTION_RULES = (
     # These commands take a password after a short option.
-    _build_prefix_rule(
+    build_prefix_rule(
         r"(\b(?:mysql(?:dump|admin|show|check)?|mariadb(?:-dump|-admin)?|sshpass)"
         rf"{_OTHER_ARGUMENTS}-p[ \t]?){_SECRET_ARGUMENT}",
         "mysql",
         "mariadb",
         "sshpass",
     ),
-    _build_prefix_rule(
+    build_prefix_rule(
         r"(\b(?:docker|podman|nerdctl|helm|oras|crane|skopeo|az|oc)(?:[ \t]++[a-z]++){0,3}?"
         rf"[ \t]++login{_OTHER_ARGUMENTS}-p[ \t]++){_SECRET_ARGUMENT}",
         "login",
     ),
-    _build_prefix_rule(rf"(\bredis-cli{_OTHER_ARGUMENTS}-a[ \t]++){_SECRET_ARGUMENT}", "redis-cli"),
-    _build_prefix_rule(
+    build_prefix_rule(rf"(\bredis-cli{_OTHER_ARGUMENTS}-a[ \t]++){_SECRET_ARGUMENT}", "redis-cli"),
+    build_prefix_rule(
         rf"(\bldap(?:search|modify|add|delete|passwd|whoami){_OTHER_ARGUMENTS}-w[ "
         rf"\t]?){_SECRET_ARGUMENT}",
         "ldap",
     ),
-    _build_prefix_rule(rf"(-pass(?:in|out)?[ \t]++pass:){_SECRET_ARGUMENT}"),
+    build_prefix_rule(rf"(-pass(?:in|out)?[ \t]++pass:){_SECRET_ARGUMENT}"),
 )
 
 _QUOTED_OPERAND = r"(?:[^\n]{1,512}?(?<!\\)(?=(?P=q))|\S++)"
 
 _PARSE_ERROR_RULES = (
     # These errors repeat the piece of a password at which a parser of URLs gave up.
-    _build_prefix_rule(
+    build_prefix_rule(
         rf"(invalid port (?P<q>{QUOTE_PATTERN}):)"
         rf"(?:[^\n]{{1,512}}?(?=(?P=q) after host)|{_QUOTED_OPERAND})",
         "invalid port",
     ),
-    _build_prefix_rule(
+    build_prefix_rule(
         r"((?:invalid URL escape |invalid host: ParseAddr\(|nonnumeric port: "
         rf"|Port could not be cast to integer value as )(?P<q>{QUOTE_PATTERN})){_QUOTED_OPERAND}",
         "invalid url escape",
@@ -199,43 +220,43 @@ _PARSE_ERROR_RULES = (
         "nonnumeric port",
         "port could not",
     ),
-    _build_prefix_rule(
+    build_prefix_rule(
         rf"(invalid character (?P<q>{QUOTE_PATTERN}))[^\n]{{1,16}}?(?=(?P=q) in host name)",
         "in host name",
     ),
-    _build_prefix_rule(
+    build_prefix_rule(
         r"(address )(?![0-9a-fA-F:.\[\]]++ )\S{1,512}(?=: too many colons)", "too many colons"
     ),
-    _build_prefix_rule(r"((?:lookup|address) tcp/)\S{1,512}(?=: unknown port)", "unknown port"),
-    _build_prefix_rule(
+    build_prefix_rule(r"((?:lookup|address) tcp/)\S{1,512}(?=: unknown port)", "unknown port"),
+    build_prefix_rule(
         r"(default addr for network ')[^\n]{1,512}?(?=' unknown)", "default addr for network"
     ),
     # YAML takes an unquoted password that starts with `*` for an alias.
-    _build_prefix_rule(rf"(unknown anchor (?P<q>{QUOTE_PATTERN})){_QUOTED_OPERAND}", "anchor"),
-    _build_prefix_rule(
+    build_prefix_rule(rf"(unknown anchor (?P<q>{QUOTE_PATTERN})){_QUOTED_OPERAND}", "anchor"),
+    build_prefix_rule(
         r"(cannot unmarshal !!\w{1,8} `)[^\n]{1,16}?(?=` into [\w.*]{0,32}Auth)", "cannot unmarshal"
     ),
 )
 
 REDACTION_RULES = (
     # An RKE2 or k3s join token keeps its `K10` prefix. A bootstrap token has no prefix.
-    Rule(re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER),
+    Rule(re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER, ("k10",)),
     # The end of a join token whose beginning was shortened.
-    _build_prefix_rule(r"(::(?<=[0-9a-f]{4}::)(?:server|node):)(?!\[redacted\])[^\s\"'\\<>&,;]++"),
+    build_prefix_rule(r"(::(?<=[0-9a-f]{4}::)(?:server|node):)(?!\[redacted\])[^\s\"'\\<>&,;]++"),
     Rule(
         re.compile(r"(?<![A-Za-z0-9.])[a-z0-9]{6}\.[a-z0-9]{16}(?![A-Za-z0-9.])"), REDACTED_MARKER
     ),
-    _build_prefix_rule(r"(?i)(token\W{1,8})[0-9a-f]{32}(?![0-9a-f])", "token"),
+    build_prefix_rule(r"(?i)(token\W{1,8})[0-9a-f]{32}(?![0-9a-f])", "token"),
     Rule(_VENDOR_TOKEN, REDACTED_MARKER),
-    _build_prefix_rule(r"(?i)\b(bearer\s{1,4})[A-Za-z0-9._~+/=-]{16,}+", "bearer"),
-    _build_prefix_rule(
+    build_prefix_rule(r"(?i)\b(bearer\s{1,4})[A-Za-z0-9._~+/=-]{16,}+", "bearer"),
+    build_prefix_rule(
         r"\b([Bb]asic\s{1,4})(?=[a-z]{0,64}[A-Z0-9+/=])[A-Za-z0-9+/]{16,}+={0,2}", "basic"
     ),
-    _build_prefix_rule(
+    build_prefix_rule(
         rf"({QUOTE_PATTERN}auth{QUOTE_PATTERN}\s{{0,4}}:\s{{0,4}}{QUOTE_PATTERN})[A-Za-z0-9+/=]{{8,}}+",
         "auth",
     ),
-    _build_prefix_rule(r"(?i)((?:set-)?cookie2?:[ \t]*+)(?!\[redacted\])[^\r\n]++", "cookie"),
+    build_prefix_rule(r"(?i)((?:set-)?cookie2?:[ \t]*+)(?!\[redacted\])[^\r\n]++", "cookie"),
     # A Ceph key.
     Rule(re.compile(r"(?<![A-Za-z0-9+/])AQ[A-Za-z0-9+/]{36}=="), REDACTED_MARKER, ("aq",)),
     # A truncated Ceph key, which is recognizable because keys start with their creation time.
@@ -247,47 +268,55 @@ REDACTION_RULES = (
         ("aq",),
     ),
     # Passwords in keepalived, Redis and netrc files.
-    _build_prefix_rule(
+    build_prefix_rule(
         r"(?im)^([ \t]*(?:auth_pass|requirepass|masterauth)[ \t]++)[^\s;]++", "pass", "masterauth"
     ),
-    _build_prefix_rule(r"(?i)(\blogin[ \t]+\S{1,128}+[ \t]+password[ \t]+)\S++", "login"),
+    build_prefix_rule(r"(?i)(\blogin[ \t]+\S{1,128}+[ \t]+password[ \t]+)\S++", "login"),
     *_PROSE_RULES,
     *_OPTION_RULES,
-    _build_prefix_rule(
+    build_prefix_rule(
         r"(?i)(authorization\\{0,7}[\"']?\s{0,4}[:=]\s{0,4}\\{0,7}[\"']?"
-        r"(?>(?:basic|bearer|token|digest|negotiate)\s{1,4})?+)(?!\[redacted\])[^\s\"'\\,]++",
+        r"(?>(?P<scheme>basic|bearer|digest|negotiate|(?:api-?)?key)\s{1,4}|token\s{1,4})?+)"
+        r"(?!\[redacted\]|\{)(?P<value>[^\s\"'\\,]++)",
         "authorization",
+        is_harmless=_is_about_authorization,
     ),
     *_PARSE_ERROR_RULES,
     # The password in a URL that is itself a percent-encoded parameter.
-    _build_prefix_rule(
+    build_prefix_rule(
         r"(?i)(%3A%2F%2F(?>[\w.-]|%40){0,256}+%3A)[\w.%+*~!'()-]{1,512}(?=%40)", "%3a%2f%2f"
     ),
     # A token in place of a URL's user name.
-    _build_prefix_rule(r"(://)[A-Za-z0-9_-]{20,256}+(?=(?::\[redacted\])?@)"),
-    _build_prefix_rule(
+    build_prefix_rule(r"(://)[A-Za-z0-9_-]{20,256}+(?=(?::\[redacted\])?@)"),
+    build_prefix_rule(
         r"(://)(?=[\w-]{0,64}?[0-9])(?=[\w-]{0,64}?[a-z])(?=[\w-]{0,64}?[A-Z])[\w-]{8,256}+",
         suffix="@",
     ),
     # Webhook URLs, which let anyone who knows them post messages.
-    _build_prefix_rule(
+    build_prefix_rule(
         r"((?:hooks\.slack\.com/[a-z]{1,16}|discord(?:app)?\.com/api/webhooks"
-        r"|\.office\.com/webhook[a-z0-9]{0,4})/)(?!\[redacted\])[^\s\"'<>\\]++"
+        r"|\.office\.com/webhook[a-z0-9]{0,4})/)(?!\[redacted\])[^\s\"'<>\\]++",
+        "slack",
+        "webhook",
     ),
     # A Proxmox ticket, and then a password hash.
-    _build_prefix_rule(r"(PVE[A-Z]{0,8}:[^\s:]{1,128}:[0-9A-F]{8}::?)[A-Za-z0-9+/=%]{8,}+"),
-    _build_prefix_rule(
+    build_prefix_rule(r"(PVE[A-Z]{0,8}:[^\s:]{1,128}:[0-9A-F]{8}::?)[A-Za-z0-9+/=%]{8,}+"),
+    build_prefix_rule(
         r"(\$(?:1|2[abxy]?|5|6|7|y|gy|apr1|scrypt|argon2[a-z]{0,2}|pbkdf2[a-z0-9-]{0,12})\$)"
         r"[A-Za-z0-9./$+=,-]{16,}+"
     ),
-    _build_prefix_rule(
-        r"(?<!\S)((?:-u|--user|--proxy-user)[ =][\"']?[^\s:\"']{1,128}+:)[^\s\"']++"
+    build_prefix_rule(
+        r"(?<!\S)((?:-u|--user|--proxy-user)[ =][\"']?[^\s:\"']{1,128}+:)[^\s\"']++", "-u"
     ),
     # After a template error, kubectl dumps the whole object, including a Secret's data.
-    Rule(re.compile(r"map\[string\](?:interface ?\{\}|any)\{[^\n]*+"), REDACTED_MARKER),
+    Rule(
+        re.compile(r"map\[(?:string|interface ?\{\}|any)\](?:interface ?\{\}|any)\{[^\n]*+"),
+        REDACTED_MARKER,
+        ("map",),
+    ),
     # Encrypted values of etcd: the prefix is the evidence, the ciphertext (any bytes) is not.
-    _build_prefix_rule(r"(k8s:enc:[a-z]{1,16}:v\d{1,3}:[^:\s]{1,253}+:)(?=[^\s\"'`)\]])[\s\S]*+"),
-    _build_prefix_rule(r"(azhzOmVuYz)[A-Za-z0-9+/=_-]++"),
+    build_prefix_rule(r"(k8s:enc:[a-z]{1,16}:v\d{1,3}:[^:\s]{1,253}+:)(?=[^\s\"'`)\]])[\s\S]*+"),
+    build_prefix_rule(r"(azhzOmVuYz)[A-Za-z0-9+/=_-]++"),
 )
 
 
@@ -312,11 +341,26 @@ def is_sentence(text: str, value_start: int, hosts: Container[str] = ()) -> bool
         return True
     if _ENDS_WITH_OBJECT.search(subject) or last_word in hosts:
         return _describes_object(subject, tokens)
-    if _BARE_KEY.fullmatch(subject) or len(tokens) < 2:
+    return not _BARE_KEY.fullmatch(subject) and _continues_sentence(subject, tokens)
+
+
+def _continues_sentence(subject: str, tokens: list[str]) -> bool:
+    """Return whether the words after a colon go on with the sentence before it."""
+    # Go joins the causes of an error with colons: `failed to get token: connection refused`.
+    if _ENDS_WITH_TOKEN_IN_PROSE.search(subject) and _starts_like_sentence(tokens[0]):
+        return True
+    if len(tokens) < 2:
         return False
     if _QUANTITY.fullmatch(tokens[0]):
         return _is_ordinary_word(tokens[1])
+    opening = " ".join(tokens[:2]).rstrip(_PUNCTUATION)
     return _is_ordinary_word(tokens[0]) and " " in opening and is_suite_phrase(opening)
+
+
+def _starts_like_sentence(first_word: str) -> bool:
+    """Return whether the word can begin the cause of an error, as `connection` or `401` can."""
+    word = _END_OF_MESSAGE.sub("", first_word)
+    return _is_ordinary_word(word) or bool(_ERROR_SOURCE.fullmatch(word))
 
 
 def _is_planned_request(tokens: list[str], hosts: Container[str]) -> bool:

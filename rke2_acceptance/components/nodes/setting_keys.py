@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.inventory.cluster import Node, Role
 from rke2_acceptance.queries.kube.nodes import SETTINGS_BY_SHORT_FLAG
+from rke2_acceptance.queries.secrets import is_secret_name
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -108,7 +109,6 @@ FORMS: Final = _AGENT_FORMS | {
     key: form for form, keys in _SERVER_TABLE.items() for key in keys.split()
 }
 """The form of each setting that RKE2 v1.36 knows."""
-_CREDENTIAL_KEY: Final = re.compile(".*(token|password|(secret|access)-key|datastore-endpoint)")
 _MAX_KEY_LENGTH: Final = 60
 BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "True", "TRUE"), True),
@@ -129,7 +129,10 @@ def get_long_key(key: str) -> str:
 
 def is_credential(key: str) -> bool:
     """Return whether a setting's value is a secret, which RKE2 masks on its Node."""
-    return _CREDENTIAL_KEY.fullmatch(key) is not None
+    if key.endswith("config-secret"):
+        # This setting has the name of a Secret, and not its content.
+        return False
+    return is_secret_name(key) or key.endswith("datastore-endpoint")
 
 
 def find_intended_key(key: str) -> str | None:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.private_files import is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, FORMS, Form, is_credential
+from rke2_acceptance.inventory.plain_values import ORDINARY_NAME
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.queries.secrets import register_logins, register_password, register_secret
 
@@ -43,11 +44,6 @@ _HOST: Final = (
 )
 # After a space, only an extension tells the rest of a path from a line that YAML has joined to it.
 _PATH: Final = r"/[\w./@+=:,~-]*( [\w ./-]*\.[a-z]{2,6})?"
-_ORDINARY_NAME: Final = re.compile(
-    r"\w{1,4}|\d{1,8}|(?:k[38]s|rke2)?"
-    r"(?:[A-Z]{1,8}|[A-Z]?[a-z]{1,24}|[A-Z]{0,4}(?:[A-Z][a-z]{2,14}){1,4})\d{0,4}"
-)
-"""Matches what people write, such as `NAS` or `kubernetesmaster01`, but hardly a random text."""
 _LABEL_NAME: Final = r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
 _LABEL_KEY: Final = rf"([a-z0-9]([-a-z0-9.]{{0,251}}[a-z0-9])?/)?{_LABEL_NAME}"
 _PATTERNS: Final = {
@@ -209,7 +205,7 @@ def _list_possible_secrets(value: str) -> list[str]:
     return [
         word
         for word in words
-        if not all(map(_ORDINARY_NAME.fullmatch, re.findall("[A-Za-z0-9]+", word)))
+        if not all(map(ORDINARY_NAME.fullmatch, re.findall("[A-Za-z0-9]+", word)))
     ]
 
 

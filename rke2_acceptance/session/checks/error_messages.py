@@ -13,6 +13,7 @@ import pytest
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.inventory.verdicts import INTERNAL_PACKAGES
 from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.session.checks import subprocesses
 from rke2_acceptance.session.output.sanitize import sanitize_output
 
 _MAX_LINE_LENGTH: Final = 300
@@ -26,24 +27,34 @@ def format_custom_check_error(error: BaseException) -> str:
         if frame.f_globals.get("__name__", "").partition(".")[0]
         not in INTERNAL_PACKAGES | sys.stdlib_module_names
     ]
-    lines = sanitize_output(_describe_error(error)).splitlines()
+    processes = subprocesses.find_processes(error)
+    message = subprocesses.hide_processes(_describe_error(error), processes)
+    # The source code and pytest's "where" lines would show the arguments of a subprocess.
+    shows_source = not processes and not any(
+        subprocesses.starts_subprocess(frame) for frame, _ in frames[-1:]
+    )
+    lines = sanitize_output(message).splitlines()
     # pytest's diff repeats both values in fragments, which redaction may not recognize.
     relevant = [line for line in lines if line and not line.startswith("  ")]
     # In pytest's "where" lines, an object's repr is not useful and may contain the environment.
     relevant = [
         line
         for line in relevant
-        if not line.startswith(" +") or (len(line) <= _MAX_LINE_LENGTH and "<" not in line)
+        if not line.startswith(" +")
+        or (shows_source and len(line) <= _MAX_LINE_LENGTH and "<" not in line)
     ]
+    failures = map(subprocesses.describe_process, filter(subprocesses.has_failed, processes))
+    relevant += [failure for failure in dict.fromkeys(failures) if failure not in "".join(relevant)]
     truncated = [
         line if len(line) <= _MAX_LINE_LENGTH else f"{line[:_MAX_LINE_LENGTH]}…"
         for line in relevant[:12]
     ]
     if frames:
         (last,) = traceback.StackSummary.extract(iter(frames[-1:]))
-        if truncated and truncated[0] in {"assert False", "assert not True"}:
+        if shows_source and truncated and truncated[0] in {"assert False", "assert not True"}:
             truncated[0] = f"not true: {redact(last.line or '').rpartition('assert ')[2]}"
-        truncated.append(f"at {os.path.relpath(last.filename)}:{last.lineno}: {last.line}")
+        location = f"at {os.path.relpath(last.filename)}:{last.lineno}"
+        truncated.append(f"{location}: {last.line}" if shows_source else location)
     return Finding("".join(truncated[:1]), details=truncated[1:])
 
 

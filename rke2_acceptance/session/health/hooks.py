@@ -83,6 +83,11 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     except pytest.UsageError as error:
         from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE, is_caused_by_full_disk
 
+        if invocation.is_explicit_suite_run(config) or invocation.find_inventory(config):
+            from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
+
+            arguments = config.invocation_params.args
+            error.args = tuple(hide_refused_values(str(line), arguments) for line in error.args)
         if not (config.stash.get(SUITE_ACTIVE, False) and is_caused_by_full_disk(error)):
             raise
         sys.stderr.write(f"ERROR: {error}\n")

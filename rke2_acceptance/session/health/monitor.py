@@ -23,8 +23,10 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.private_directory import write_all
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.exhaustion import LostOutput
+from rke2_acceptance.inventory.plain_values import is_plain_path
 from rke2_acceptance.inventory.run_kinds import list_selected_kinds, load_function
 from rke2_acceptance.monitoring import state
 from rke2_acceptance.monitoring.publish import Publisher
@@ -100,7 +102,8 @@ class Monitor:
                 self._begin()
                 status = yield
             except pytest.UsageError as error:
-                message = redact("\n".join(map(str, error.args)))
+                arguments = self._config.invocation_params.args
+                message = redact(hide_refused_values("\n".join(map(str, error.args)), arguments))
                 is_full = is_caused_by_full_disk(error)
                 self._report(EXIT_LOG_UNWRITABLE if is_full else _EXIT_USAGE_ERROR, message)
                 raise pytest.UsageError(message) from None
@@ -125,6 +128,9 @@ class Monitor:
         for word in self._config.invocation_params.args:
             if word.startswith("--") and "webhook" in word and "://" in word:
                 REDACTOR.add_secret(word.partition("=")[2])
+        # The run goes on without this file, and logs its command line.
+        if option.rke2_webhook_file and not is_plain_path(option.rke2_webhook_file):
+            REDACTOR.add_secret(option.rke2_webhook_file)
         self._config.pluginmanager.register(self)
         previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
         self._stack.callback(signal.signal, signal.SIGTERM, previous)

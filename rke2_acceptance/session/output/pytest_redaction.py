@@ -60,8 +60,9 @@ class _RedactionPlugin:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, Any, Any]:
-        """Disable pytest's truncation of assertion messages for tests that are not gates."""
-        if get_gate(item):
+        """Disable pytest's truncation of assertion messages for the tests of users."""
+        gate = get_gate(item)
+        if gate and not gate.is_user_code:
             return (yield)
         with _disable_assertion_truncation(self._config):
             return (yield)

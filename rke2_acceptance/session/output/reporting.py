@@ -11,6 +11,7 @@ from rke2_acceptance.applylog.describe import Attestation, format_evidence_lines
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.inventory.text import shorten
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.checks import subprocesses
 from rke2_acceptance.session.marks import IS_NESTED
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_error
 from rke2_acceptance.session.output.sanitize import sanitize_output
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 _MAX_EVIDENCE_LENGTH = 480
 _MAX_EXPLANATION_LENGTH = 200_000
+_OUTPUT_NOT_KEPT = "[not kept, because a subprocess has failed; run with -s to see it]\n"
 
 
 def annotate_report(
@@ -39,6 +41,8 @@ def annotate_report(
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
         report.longrepr = (path, (line or 0) + 1, sanitize_output(report.longrepr[2]))
+    if attempt.errors and attempt.gate.is_user_code:
+        _drop_output_of_failed_processes(report, attempt)
     vars(report)["rke2_verdict"] = verdict
     if report.when == "teardown" and IS_NESTED not in item.stash:
         record = run.finish_gate(attempt)
@@ -50,6 +54,20 @@ def annotate_report(
         error = attempt.errors.get("call")
         if isinstance(error, UndoFailedError):
             run.failed_undo = run.record_failed_undo(record, error)
+
+
+def _drop_output_of_failed_processes(report: pytest.TestReport, attempt: GateAttempt) -> None:
+    """Remove the captured output if a subprocess has failed, because it has written there too."""
+    processes = (
+        process
+        for error in attempt.errors.values()
+        for process in subprocesses.find_processes(error)
+    )
+    if any(map(subprocesses.has_failed, processes)):
+        report.sections = [
+            (title, _OUTPUT_NOT_KEPT if title.startswith("Captured std") else text)
+            for title, text in report.sections
+        ]
 
 
 def format_explanation(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import selectors
 import signal
 import subprocess
@@ -16,6 +15,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.limits import format_timeout
+from rke2_acceptance.queries.secrets import is_secret_variable
 from rke2_acceptance.transport.deadline import WAIT_SLICE_SECONDS, Deadline
 from rke2_acceptance.transport.errors import format_command, to_printable_line
 from rke2_acceptance.transport.kube.kubeconfig_fields import (
@@ -43,9 +43,8 @@ _FIELDS: Final = (
     "provideClusterInfo",
     "interactiveMode",
 )
-_SECRET_NAME: Final = re.compile(r".*(?:secret|token|password|key)", re.IGNORECASE)
 _MAX_OUTPUT_BYTES: Final = 1024 * 1024
-_MAX_STDERR_LINES: Final = 3
+_STDERR_NOTE: Final = "its error output may contain secrets, so it goes only to a terminal"
 _STDIN: Final = 0
 _STDERR: Final = 2
 
@@ -133,7 +132,7 @@ class ExecPlugin:
             if option.startswith("-"):
                 name, has_value, value = option.partition("=")
                 pairs.append((name, value if has_value else following))
-        return [value for name, value in pairs if value and _SECRET_NAME.fullmatch(name)]
+        return [value for name, value in pairs if value and is_secret_variable(name)]
 
     def run(
         self,
@@ -156,7 +155,8 @@ class ExecPlugin:
             )
         default = ATTENDED_TIMEOUT_SECONDS if has_terminal else UNATTENDED_TIMEOUT_SECONDS
         deadline = Deadline(timeout or default)
-        # Plugins print their prompts and the address of a login page to stderr.
+        # Plugins print their prompts and the address of a login page to stderr. They also print
+        # their secrets there, and a pipeline would store that with the rest of its console.
         shows_stderr = may_use_terminal and os.isatty(_STDERR)
         process = self._start(
             has_terminal=has_terminal, is_interactive=is_interactive, shows_stderr=shows_stderr
@@ -164,7 +164,7 @@ class ExecPlugin:
         with process, _lend_terminal(process.pid) if has_terminal else nullcontext():
             try:
                 on_start(process)
-                stdout, stderr = _read_output(process, deadline)
+                stdout = _read_output(process, deadline)
             except BaseException:
                 kill_plugin(process)
                 process.wait()
@@ -173,9 +173,9 @@ class ExecPlugin:
             # Ctrl-C reached only the plugin, because it had the terminal.
             raise KeyboardInterrupt
         if process.returncode < 0:
-            raise PluginError(f"was ended by signal {-process.returncode}", *_last_lines(stderr))
+            raise PluginError(f"was ended by signal {-process.returncode}", _STDERR_NOTE)
         if process.returncode:
-            raise PluginError(f"exited with status {process.returncode}", *_last_lines(stderr))
+            raise PluginError(f"exited with status {process.returncode}", _STDERR_NOTE)
         return self._parse_output(stdout)
 
     def _start(
@@ -191,7 +191,7 @@ class ExecPlugin:
                 [self.command, *self.arguments],
                 stdin=None if is_interactive else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
-                stderr=None if shows_stderr else subprocess.PIPE,
+                stderr=None if shows_stderr else subprocess.DEVNULL,
                 env={**os.environ, **self.environment, "KUBERNETES_EXEC_INFO": json.dumps(info)},
                 process_group=0 if has_terminal else None,
                 start_new_session=not has_terminal,
@@ -242,42 +242,34 @@ def kill_plugin(process: subprocess.Popen[bytes]) -> None:
             os.killpg(process.pid, signal.SIGKILL)
 
 
-def _read_output(process: subprocess.Popen[bytes], deadline: Deadline) -> tuple[bytes, bytes]:
-    """Return stdout and stderr once the plugin has exited, or raise `PluginError`.
+def _read_output(process: subprocess.Popen[bytes], deadline: Deadline) -> bytes:
+    """Return stdout once the plugin has exited, or raise `PluginError`.
 
-    The pipes may stay open after that, in a browser or an agent that the plugin has started.
+    The pipe may stay open after that, in a browser or an agent that the plugin has started.
     """
+    assert process.stdout is not None
     stdout = bytearray()
-    stderr = bytearray()
     with selectors.DefaultSelector() as selector:
-        for pipe, output in ((process.stdout, stdout), (process.stderr, stderr)):
-            if pipe:
-                selector.register(pipe, selectors.EVENT_READ, output)
+        selector.register(process.stdout, selectors.EVENT_READ)
         while True:
             has_exited = process.poll() is not None
             wait = 0 if has_exited else min(WAIT_SLICE_SECONDS, deadline.remaining)
             ready = selector.select(wait) if selector.get_map() else []
             for key, _ in ready:
                 if data := os.read(key.fd, 64 * 1024):
-                    key.data.extend(data)
+                    stdout.extend(data)
                 else:
                     selector.unregister(key.fileobj)
-            if len(stdout) + len(stderr) > _MAX_OUTPUT_BYTES:
+            if len(stdout) > _MAX_OUTPUT_BYTES:
                 raise PluginError("printed more than 1 MiB")
             if has_exited and (not ready or deadline.expired):
-                return bytes(stdout), bytes(stderr)
+                return bytes(stdout)
             if deadline.expired:
                 problem = f"timed out after {format_timeout(deadline.timeout)}"
-                raise PluginError(problem, *_last_lines(bytes(stderr)))
+                raise PluginError(problem, _STDERR_NOTE)
             if not selector.get_map():
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(wait)
-
-
-def _last_lines(stderr: bytes) -> list[str]:
-    """Return the end of the plugin's error output, for a message."""
-    lines = [line for line in stderr.splitlines() if line.strip()]
-    return [f"it printed: {to_printable_line(line)}" for line in lines[-_MAX_STDERR_LINES:]]
 
 
 def _is_in_foreground() -> bool:

@@ -1,0 +1,63 @@
+"""Keeps the values of refused options and environment variables out of a usage error."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.inventory.plain_values import is_plain_path, is_plain_value
+from rke2_acceptance.inventory.secret_files import SECRET_FILE_OPTIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+_OPTION: Final = re.compile(r"--?[a-z][a-z0-9-]*")
+_VARIABLES: Final = ("RKE2_INVENTORY", "MOLECULE_INVENTORY_FILE", "ANSIBLE_INVENTORY")
+"""The environment variables whose values an error can repeat."""
+
+
+def hide_refused_values(message: str, arguments: Sequence[str]) -> str:
+    """Return a usage error without the values of options and variables that are not plain."""
+    values = list(_find_private_arguments([*arguments, *_read_added_options()]))
+    for name in _VARIABLES:
+        value = os.environ.get(name, "")
+        if not is_plain_value(value):
+            values.append((f"${name}", value))
+    sources = []
+    for source, value in values:
+        cleaned = REDACTOR.hide_texts(message, [value])
+        if cleaned != message:
+            sources.append(source)
+        message = cleaned
+    if not sources:
+        return message
+    names = " and ".join(dict.fromkeys(sources))
+    return f"{message}\nThe value of {names} is not repeated, because it may be a secret."
+
+
+def _read_added_options() -> list[str]:
+    """Return the arguments that pytest takes from the environment."""
+    text = os.environ.get("PYTEST_ADDOPTS", "")
+    try:
+        return shlex.split(text)
+    except ValueError:
+        return [text]
+
+
+def _find_private_arguments(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield each value on a command line that an error must not repeat, after its option."""
+    for previous, argument in pairwise(["", *arguments]):
+        option = previous
+        value = argument
+        if argument.startswith("--") and "=" in argument:
+            option, _, value = argument.partition("=")
+        elif not _OPTION.fullmatch(previous):
+            option = "an argument"
+        option = option.replace("--rke2-", "--")
+        is_plain = is_plain_path(value) if option in SECRET_FILE_OPTIONS else is_plain_value(value)
+        if not is_plain:
+            yield option, value

@@ -1,0 +1,103 @@
+"""Reduces the subprocesses of a user's test to their programs and exit statuses.
+
+Their arguments and their output come from the workstation, and often contain a credential.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import traceback
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from rke2_acceptance.applylog.redaction.redact import REDACTOR
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from types import FrameType
+
+Process: TypeAlias = (
+    "subprocess.CalledProcessError | subprocess.TimeoutExpired"
+    " | subprocess.CompletedProcess[Any] | subprocess.Popen[Any]"
+)
+_ERROR_TYPES: Final = (subprocess.CalledProcessError, subprocess.TimeoutExpired)
+_PROCESS_TYPES: Final = (*_ERROR_TYPES, subprocess.CompletedProcess, subprocess.Popen)
+_PROGRAM: Final = re.compile(r"[\w./+-]{1,200}")
+_SHELL_FUNCTIONS: Final = frozenset({"system", "popen"})
+
+
+def find_processes(error: BaseException) -> list[Process]:
+    """Return the subprocesses that an error or its causes are about, or that their frames hold."""
+    candidates: list[object] = []
+    cause: BaseException | None = error
+    while cause is not None and not any(cause is other for other in candidates):
+        candidates.append(cause)
+        for frame, _ in traceback.walk_tb(cause.__traceback__):
+            if _get_package(frame) not in {"subprocess", "rke2_acceptance"}:
+                # pytest keeps the parts of a failed assertion in local variables too.
+                candidates += (value for value in frame.f_locals.values() if value is not cause)
+        cause = cause.__cause__ or cause.__context__
+    processes = {id(value): value for value in candidates if isinstance(value, _PROCESS_TYPES)}
+    return list(processes.values())
+
+
+def starts_subprocess(frame: FrameType) -> bool:
+    """Return whether the function refers to `subprocess` or its functions, or to `os.system`."""
+    names = frame.f_code.co_names
+    if "subprocess" in names or ("os" in names and not _SHELL_FUNCTIONS.isdisjoint(names)):
+        return True
+    values = [frame.f_globals.get(name) for name in names]
+    functions = (subprocess.run, subprocess.call, subprocess.check_call, subprocess.check_output)
+    known = (subprocess, subprocess.Popen, subprocess.getoutput, subprocess.getstatusoutput)
+    return any(value is other for value in values for other in (*functions, *known, os.system))
+
+
+def has_failed(process: Process) -> bool:
+    """Return whether the process has timed out, or has exited with another status than 0."""
+    return isinstance(process, subprocess.TimeoutExpired) or bool(process.returncode)
+
+
+def describe_process(process: Process) -> str:
+    """Return a sentence such as "`vault` exited with status 2"."""
+    words = " ".join(_list_arguments(process)).split()
+    # A shell's command line can start with the assignment of a variable.
+    program = f"`{words[0]}`" if words and _PROGRAM.fullmatch(words[0]) else "a command"
+    if isinstance(process, subprocess.TimeoutExpired):
+        return f"{program} timed out after {process.timeout:.3g} s"
+    if process.returncode is None:
+        return f"{program} is still running"
+    if process.returncode < 0:
+        return f"{program} was ended by signal {-process.returncode}"
+    return f"{program} exited with status {process.returncode}"
+
+
+def hide_processes(message: str, processes: Sequence[Process]) -> str:
+    """Return the message without the processes' arguments, and without the output of a failure."""
+    private: list[str] = []
+    for process in processes:
+        for text in (str(process), repr(process)):
+            message = message.replace(text, describe_process(process))
+        arguments = _list_arguments(process)
+        private += arguments[1:] or [line.partition(" ")[2] for line in arguments]
+        if has_failed(process):
+            streams = (getattr(process, name, None) for name in ("stdout", "stderr"))
+            private += (_decode(data) for data in streams if isinstance(data, str | bytes))
+    return REDACTOR.hide_texts(message, private)
+
+
+def _list_arguments(process: Process) -> list[str]:
+    """Return the program and its arguments, or a shell's command line as the only item."""
+    command = process.cmd if isinstance(process, _ERROR_TYPES) else process.args
+    items = command if isinstance(command, list | tuple) else [command]
+    return [_decode(item) for item in items]
+
+
+def _decode(value: object) -> str:
+    """Return an argument or a stream's content as text."""
+    return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
+
+
+def _get_package(frame: FrameType) -> str:
+    """Return the name of the top-level package whose code runs in the frame."""
+    return str(frame.f_globals.get("__name__", "")).partition(".")[0]

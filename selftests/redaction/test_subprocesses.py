@@ -1,0 +1,66 @@
+"""Of a user's failed subprocess, only the program and its status are kept."""
+
+import subprocess
+from subprocess import call
+
+import pytest
+
+from rke2_acceptance.session.checks.error_messages import format_custom_check_error
+
+
+def raise_error():
+    subprocess.run(["false", "--pin", "Vb6nWq38zxCvk"], check=True)
+
+
+def time_out():
+    raise subprocess.TimeoutExpired("PW=Vb6nWq38zxCvk login", 5, b"Vb6nWq38zxCvk")
+
+
+def assert_status():
+    assert subprocess.run(["false", "Vb6nWq38zxCvk"], check=False).returncode == 0
+
+
+def assert_result():
+    assert not subprocess.CompletedProcess("login Vb6nWq", 2)
+
+
+def quote_output():
+    result = subprocess.CompletedProcess(["login"], 2, stderr="+ send Vb6nWq38zxCvk\n")
+    assert result.returncode == 0, result.stderr
+
+
+def wrap_error():
+    try:
+        raise_error()
+    except subprocess.CalledProcessError as error:
+        pytest.fail(f"{error} {error.cmd}")
+
+
+def assert_call():
+    assert call(["false", "Vb6nWq38zxCvk"]) == 0
+
+
+def start_missing_program():
+    subprocess.run(["/missing/login", "Vb6nWq38zxCvk"], check=True)
+
+
+@pytest.mark.parametrize(
+    ("test", "expected"),
+    [
+        (raise_error, "`false` exited with status 1"),
+        (time_out, "a command timed out after 5 s"),
+        (assert_status, "`false` exited with status 1"),
+        (assert_result, "`login` exited with status 2"),
+        (quote_output, "`login` exited with status 2"),
+        (wrap_error, "`false` exited with status 1"),
+        (assert_call, "assert 1 == 0"),
+        (start_missing_program, "No such file or directory: '/missing/login'"),
+    ],
+)
+def test_the_message_has_no_argument_and_no_output(test, expected):
+    with pytest.raises((Exception, pytest.fail.Exception)) as error:
+        test()
+    message = format_custom_check_error(error.value)
+    assert expected in message
+    assert "test_subprocesses.py:" in message
+    assert "Vb6nWq" not in message

@@ -14,7 +14,7 @@ from rke2_acceptance.components.nodes.identity import (
 )
 from rke2_acceptance.discovery.discover import Discovery, apply_server_settings
 from rke2_acceptance.discovery.nodes import build_nodes_without_logins
-from rke2_acceptance.health import detection
+from rke2_acceptance.health import certificate_events, detection
 from rke2_acceptance.health.permissions import explain_refusal
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.text import format_first_names, sanitize
@@ -68,7 +68,7 @@ def discover_through_api(seed: Cluster, client: Client) -> Discovery:
         request_list(seed, RegisteredNode.path),
     ]
     later = [request_list(seed, kind.path) for kind in WORKLOAD_KINDS if seed.discovered]
-    results = client.send([*requests, *later])
+    results = client.send([*requests, *later, certificate_events.build_events_request(seed)])
     group_list, proxy, namespace, node_page = (results[request] for request in requests)
     groups = parse_response(group_list, as_json(_GroupList)).groups
     login = replace(
@@ -82,6 +82,8 @@ def discover_through_api(seed: Cluster, client: Client) -> Discovery:
         reported = list(read_pages(client, node_page, RegisteredNode))
         uid = parse_response(namespace, parse_kube_system_uid)
         _require_rke2(reported)
+        checks = certificate_events.list_checks_with_evidence(cluster, client, reported)
+        cluster = replace(cluster, api_login=replace(login, checks_with_evidence=checks))
         if not cluster.discovered:
             return Discovery(cluster, uid)
         return _describe_cluster(cluster, reported, uid, client)

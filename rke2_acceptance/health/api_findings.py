@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from rke2_acceptance.health.causes import API_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.inventory.access import NOT_CHECKED
 from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.requests import NoResponse
+from rke2_acceptance.queries.kube.objects import NOT_FORWARDED_CAUSE
+from rke2_acceptance.queries.requests import HttpResponse, NoResponse
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -15,7 +17,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.queries.kube.model import Reference
-    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.queries.requests import KubeGet, Result
 
 Check: TypeAlias = "Callable[[HealthContext], Iterator[Finding]]"
 
@@ -49,6 +51,28 @@ def is_target_silent(ctx: HealthContext, result: Result) -> bool:
     if not isinstance(result, NoResponse):
         return False
     return not (ctx.cluster.is_api_only and Finding(result.reason).cause)
+
+
+def leave_out_if_forbidden(ctx: HealthContext, result: Result, portion: str, resource: str) -> bool:
+    """Report the portion as not checked if listing the resource was forbidden, and say if it was.
+
+    This is for requests that a release has added, so that a role which was enough stays enough.
+    """
+    is_forbidden = isinstance(result, HttpResponse) and result.status == 403
+    if is_forbidden:
+        ctx.leave_out(portion, f"{NOT_CHECKED}the kubeconfig's user may not list {resource}")
+    return is_forbidden
+
+
+def leave_out_if_not_forwarded(ctx: HealthContext, result: Result, portion: str) -> bool:
+    """Report the portion as not checked if a proxy answered the request, and say if it did."""
+    is_from_proxy = (
+        isinstance(result, NoResponse) and Finding(result.reason).cause == NOT_FORWARDED_CAUSE
+    )
+    if is_from_proxy:
+        path = cast("KubeGet", result.request).path
+        ctx.leave_out(portion, f"{NOT_CHECKED}a proxy such as Rancher does not forward {path}")
+    return is_from_proxy
 
 
 def seconds_since(ctx: HealthContext, moment: datetime) -> float:

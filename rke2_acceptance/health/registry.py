@@ -137,6 +137,12 @@ _NEEDED_ACCESS: Final[dict[Check, Access]] = {
     outage.explain_api_outage: Access.HOSTS,
 }
 """The parts that need more access than their check. Other parts skip such steps themselves."""
+_API_ONLY_PARTS: Final[dict[str, list[Check]]] = {
+    "H1": [certificates.check_certificate_events],
+    "H3": [certificates.check_ca_events],
+    "H4": [certificates.check_own_certificate],
+}
+"""What runs in place of a check's own parts without SSH."""
 HOST_CHECKS: Final = tuple(
     check_id
     for check_id, parts in _PARTS.items()
@@ -158,6 +164,8 @@ def _list_parts(cluster: Cluster, check_id: str) -> list[Check]:
         return [*_SINGLE_SERVER_PARTS.get(check_id, ()), outage.report_unknown_nodes]
     if cluster.is_api_only and cluster.is_undiscovered:
         return [outage.report_unknown_nodes]
+    if cluster.is_api_only and check_id in _API_ONLY_PARTS:
+        return _API_ONLY_PARTS[check_id]
     return [
         part
         for part in _PARTS[check_id]

@@ -1,7 +1,7 @@
 """How the suite reaches a cluster and its hosts, and where RKE2 is installed on a node."""
 
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import datetime, timedelta
 from enum import IntEnum
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
@@ -27,6 +27,8 @@ MISSING_ACCESS: Final = {
     Access.HOSTS: f"{API_ONLY}, and this needs SSH",
 }
 """The reason for leaving out what needs this access. Logs store it, so it must not change."""
+NOT_CHECKED: Final = "not checked, because "
+"""The start of the reason for a portion whose request was refused or answered by a proxy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,8 @@ class ApiLogin:
         may_proxy: Whether the user may reach the kubelets through `nodes/proxy`.
         groups: The preferred version of each API group that the cluster serves.
         clock_offset: How far the API server's clock is ahead of the workstation's.
+        certificate_expiry: When the client certificate in the kubeconfig expires, if it has one.
+        checks_with_evidence: The certificate checks for which the API has something to report.
     """
 
     server: str
@@ -46,6 +50,8 @@ class ApiLogin:
     may_proxy: bool = False
     groups: dict[str, str] = field(default_factory=dict)
     clock_offset: timedelta = timedelta()
+    certificate_expiry: datetime | None = None
+    checks_with_evidence: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

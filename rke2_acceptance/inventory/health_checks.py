@@ -22,6 +22,8 @@ class Check(NamedTuple):
         access: The access without which the check is left out.
         host_portion: What it leaves out without SSH, if the rest of it can run.
         proxy_portion: What it leaves out without `nodes/proxy`.
+        has_api_evidence: Whether the API can show that it fails, although not that it passes.
+            Without SSH, it is then selected only if there is something to report.
     """
 
     id: str
@@ -30,6 +32,7 @@ class Check(NamedTuple):
     access: Access = Access.OBJECTS
     host_portion: str = ""
     proxy_portion: str = ""
+    has_api_evidence: bool = False
 
     def list_unreachable_portions(self, access: Access) -> dict[str, str]:
         """Return the portions that need more access than this, each with the reason."""
@@ -47,11 +50,21 @@ class Check(NamedTuple):
 
 
 _ETCD: Final = (Part.ETCD,)
+_FILES: Final = "the certificates' files"
 CHECKS: Final = (
-    Check("H1", "node-certificates", access=Access.HOSTS),
+    Check(
+        "H1", "node-certificates", access=Access.HOSTS, host_portion=_FILES, has_api_evidence=True
+    ),
     Check("H2", "supervisor-certificate", access=Access.HOSTS),
-    Check("H3", "ca-certificates", access=Access.HOSTS),
-    Check("H4", "kubeconfig-certificate", (Part.KUBECONFIG,), access=Access.HOSTS),
+    Check("H3", "ca-certificates", access=Access.HOSTS, host_portion=_FILES, has_api_evidence=True),
+    Check(
+        "H4",
+        "kubeconfig-certificate",
+        (Part.KUBECONFIG,),
+        access=Access.HOSTS,
+        host_portion="the admin host's kubeconfig",
+        has_api_evidence=True,
+    ),
     Check("H5", "snapshots", _ETCD, host_portion="the snapshots' files"),
     Check("H6", "snapshot-copies", _ETCD, host_portion="copies on the admin host"),
     Check("H7", "etcd-quota", _ETCD, access=Access.HOSTS),
@@ -105,7 +118,7 @@ def explain_missing_part(cluster: Cluster, parts: Iterable[Part]) -> str:
 def explain_left_out(cluster: Cluster, check_id: str) -> str:
     """Return why the check does not apply to the cluster, or "" if it applies."""
     check = find_check(check_id)
-    if check is None:
+    if check is None or (check.has_api_evidence and cluster.is_api_only):
         return ""
     # Without the access, nothing is known about the check's parts either.
     return explain_missing_access(cluster, check_id) or explain_missing_part(

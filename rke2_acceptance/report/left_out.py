@@ -10,7 +10,7 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import LEFT_OUT
 from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.inventory.access import MISSING_ACCESS
+from rke2_acceptance.inventory.access import MISSING_ACCESS, NOT_CHECKED
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_first_names
@@ -106,7 +106,7 @@ class LeftOut(msgspec.Struct):
     @property
     def lacks_access(self) -> bool:
         """Return whether the cluster may well have it, but the run could not reach it."""
-        return self.reason in MISSING_ACCESS.values()
+        return self.reason in MISSING_ACCESS.values() or self.reason.startswith(NOT_CHECKED)
 
 
 def list_left_out(reasons: Mapping[str, str], records: Iterable[GateRecord]) -> list[LeftOut]:
@@ -128,9 +128,9 @@ def summarize_left_out(entries: Sequence[LeftOut], max_width: int) -> list[str]:
     """Return one line that names the parts the cluster lacks, and one for each other reason.
 
     A part whose check failed before it was removed has another reason, so it keeps its own line.
-    What the run could not reach is left to the line that says so.
+    What needs SSH or `nodes/proxy` is left to the line that says so.
     """
-    entries = [entry for entry in entries if not entry.lacks_access]
+    entries = [entry for entry in entries if entry.reason not in MISSING_ACCESS.values()]
     reasons = {entry.reason for entry in entries}
     absent = {
         reason: part.description

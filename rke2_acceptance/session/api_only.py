@@ -20,6 +20,7 @@ from rke2_acceptance.discovery.discover import (
 from rke2_acceptance.inventory.access import ApiLogin
 from rke2_acceptance.inventory.installation import UNDISCOVERED_SUFFIX
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.x509 import parse_certificate
 from rke2_acceptance.session.connect import listen_for_secrets
 from rke2_acceptance.session.state import CLIENT
 from rke2_acceptance.transport.errors import TransportError, build_error_finding
@@ -27,6 +28,8 @@ from rke2_acceptance.transport.kube.user_kubeconfig import load_user_kubeconfig
 from rke2_acceptance.transport.kubeconfig_client import KubeconfigClient
 
 if TYPE_CHECKING:
+    from datetime import datetime
+
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.session.output.live import LiveLine
     from rke2_acceptance.transport.kube.user_kubeconfig import UserKubeconfig
@@ -46,10 +49,20 @@ def open_client(config: pytest.Config, inventory: Cluster | None, live: LiveLine
     except TransportError as error:
         raise pytest.UsageError(str(build_error_finding(error, ""))) from None
     seed = inventory or build_seed(_choose_name(kubeconfig), None, rehearsal=option.lab)
-    seed = replace(seed, api_login=ApiLogin(kubeconfig.server, kubeconfig.kubectl))
+    expiry = _read_certificate_expiry(kubeconfig)
+    login = ApiLogin(kubeconfig.server, kubeconfig.kubectl, certificate_expiry=expiry)
+    seed = replace(seed, api_login=login)
     config.stash[KUBECONFIG] = kubeconfig
     config.stash[_SEED] = seed
     return KubeconfigClient(seed, kubeconfig, progress=live.show_progress)
+
+
+def _read_certificate_expiry(kubeconfig: UserKubeconfig) -> datetime | None:
+    """Return when the kubeconfig's own certificate expires. A plugin renews those it provides."""
+    try:
+        return parse_certificate(kubeconfig.credentials.initial.certificate).not_after
+    except ValueError:
+        return None
 
 
 def _choose_name(kubeconfig: UserKubeconfig) -> str:

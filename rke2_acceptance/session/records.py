@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, Any, cast
 from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health import compact
-from rke2_acceptance.applylog.record import API_ONLY_FIELD, GateRecord, LineKind
+from rke2_acceptance.applylog.health.results import LEFT_OUT
+from rke2_acceptance.applylog.record import API_ONLY_FIELD, GateRecord, LineKind, dict_or_empty
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
 from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.inventory.access import NOT_CHECKED
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import (
@@ -49,9 +51,14 @@ def _build_gate_record(
     title = attempt.gate.title
     if cluster.is_api_only:
         facts = facts | {API_ONLY_FIELD: True}
-        check = find_check(attempt.gate.id)
+    if check := find_check(attempt.gate.id):
+        portions = list(check.list_unreachable_portions(cluster.access))
+        reasons = dict_or_empty(facts.get(LEFT_OUT))
+        portions += (
+            name for name, reason in reasons.items() if str(reason).startswith(NOT_CHECKED)
+        )
         # The title is the claim of the whole check, which this run has verified only in part.
-        if check and (portions := check.list_unreachable_portions(cluster.access)):
+        if portions:
             title += f" Not checked: {' and '.join(portions)}."
             summary = title if summary == attempt.gate.title else summary
     return GateRecord(

@@ -11,6 +11,7 @@ from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.server import LabSettings
 from selftests.health.harness import fault, serve_lab
+from selftests.health.test_certificate_events import ADMIN, LEAF, SOON, post_warning
 from selftests.monitoring.conftest import hook as webhook_fixture
 from selftests.session.suite import begin
 
@@ -112,6 +113,15 @@ def test_a_refusal_for_a_kind_that_the_cluster_lacks_is_no_problem(health):
     assert result.status == 0, result.screen
 
 
+def test_a_run_says_which_requests_were_refused_or_not_forwarded(health):
+    not_found = fault("api-answers", request="/readyz", status=404, body="404 page not found")
+    forbidden = fault("api-forbids", request="/ingresses")
+    result = health("H35", "H38", changes=[not_found, forbidden])
+    assert result.status == 0, result.screen
+    assert "api-servers not checked: readiness" in " ".join(result.screen.split())
+    assert "ingresses in H38: not checked, because" in result.screen
+
+
 @pytest.mark.parametrize(
     ("change", "status"),
     [
@@ -121,6 +131,16 @@ def test_a_refusal_for_a_kind_that_the_cluster_lacks_is_no_problem(health):
 )
 def test_a_login_that_expires_during_the_run_is_not_blamed_on_a_kubelet(health, change, status):
     assert json.loads(health("H34", "--json", changes=[change]).screen)["status"] == status
+
+
+def test_a_certificate_check_runs_only_while_it_has_something_to_report(health):
+    def list_statuses(*changes):
+        document = json.loads(health("H1", "H3", "H36", "--json", changes=changes).screen)
+        return {check["id"]: check["status"] for check in document["checks"]}
+
+    assert list_statuses(post_warning(LEAF, (ADMIN, SOON, 2))) == {"H1": "FAIL", "H36": "PASS"}
+    assert list_statuses() == {"H1": "PASS", "H36": "PASS"}
+    assert list_statuses(fault("api-forbids", request="/events")) == {"H36": "PASS"}
 
 
 def test_a_windows_node_is_checked_like_any_other(health):

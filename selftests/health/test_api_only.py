@@ -16,9 +16,13 @@ from rke2_acceptance.inventory.access import Access, ApiLogin
 from rke2_acceptance.inventory.examples import TEMPLATES
 from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.queries.requests import HttpResponse, KubeGet
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.kube.objects import NOT_FORWARDED_CAUSE
+from rke2_acceptance.queries.requests import HttpResponse, KubeGet, NoResponse
 from selftests.health.harness import fault
 from selftests.health.test_node_checks import USES_S3, extra_snapshot
+from selftests.health.test_outages import CLOSED, FORBIDDEN, OPEN, webhook
+from selftests.in_process_client import InProcessClient
 
 LOGIN = ApiLogin("https://api.example", "kubectl --context=prod")
 FIVE_MINUTES = timedelta(minutes=5)
@@ -59,7 +63,8 @@ def test_the_example_role_covers_every_request_of_the_checks(lab):
     allowed = {(rule.group, rule.resource) for rule in list_needed_permissions()}
     for request in lab.requests:
         words = request.path.partition("?")[0].split("/")[1:]
-        if words != ["readyz"]:
+        # H19 tries Helm's Secrets, and does without them.
+        if words != ["readyz"] and "owner%3Dhelm" not in request.path:
             group, rest = ("", words[2:]) if words[0] == "api" else (words[1], words[3:])
             assert (group, rest[2] if rest[2:] else rest[0]) in allowed, request.path
 
@@ -132,3 +137,39 @@ def test_an_api_that_is_not_ready_is_named_by_its_url(lab):
     answer = fault("api-answers", request="readyz", status=500, body="[-]etcd failed")
     result = lab.run("H35", answer, api_login=LOGIN)
     assert (result.codes, LOGIN.server in result.text) == ({"H35.down"}, True)
+
+
+@pytest.fixture
+def behind_rancher(monkeypatch):
+    """Answer `/readyz` and `/metrics` as the transport does if Rancher does not forward them."""
+    send = InProcessClient.send
+    reason = Finding(NOT_FORWARDED_CAUSE, cause=NOT_FORWARDED_CAUSE)
+
+    def intercept(client, requests):
+        return send(client, requests) | {
+            request: NoResponse(request, reason, datetime.now(UTC), 0.0)
+            for request in requests
+            if request.path in {"/readyz", "/metrics"}
+        }
+
+    monkeypatch.setattr(InProcessClient, "send", intercept)
+
+
+@pytest.mark.usefixtures("behind_rancher")
+@pytest.mark.parametrize(
+    ("probe", "verdict"), [(OPEN, "PASS"), (FORBIDDEN, "PASS"), (CLOSED, "FAIL")]
+)
+def test_without_the_api_servers_metrics_every_webhook_is_contacted(lab, probe, verdict):
+    result = lab.run("H21", webhook(), probe, api_login=LOGIN)
+    assert result.verdict == verdict
+    assert result.facts["left_out"]["failed webhook calls"].startswith("not checked")
+
+
+@pytest.mark.usefixtures("behind_rancher")
+@pytest.mark.parametrize(
+    ("changes", "verdict"), [([], "PASS"), ([fault("api-answers", request="/api/")], "UNKNOWN")]
+)
+def test_without_readyz_the_api_must_still_serve_an_object(lab, changes, verdict):
+    result = lab.run("H35", *changes, api_login=LOGIN)
+    assert (result.verdict, result.measurements) == (verdict, [])
+    assert result.facts["left_out"]["readiness"].startswith("not checked")

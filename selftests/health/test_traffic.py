@@ -163,7 +163,7 @@ def test_a_cluster_without_the_gateway_api_passes(lab):
     assert lab.run("H38").findings == []
 
 
-@pytest.mark.parametrize(("path", "status"), [("/gateways", 403), ("/ingresses", 404)])
+@pytest.mark.parametrize(("path", "status"), [("/gateways", 500), ("/ingresses", 404)])
 def test_a_list_that_cannot_be_read_is_unknown_and_hides_no_warning(lab, path, status):
     result = lab.run("H38", api_answers(path, "{}", status), service("web", "LoadBalancer"))
     assert result.verdict == "UNKNOWN"
@@ -198,3 +198,11 @@ def test_ipv6_forwarding_matters_only_if_pods_use_ipv6(lab, pods_v6, verdict):
 
 def test_forwarding_that_cannot_be_read_is_unknown(lab):
     assert lab.run("H41", reply(WORKER, "ip_forward", "")).verdict == "UNKNOWN"
+
+
+@pytest.mark.parametrize("resource", ["ingresses", "ingressclasses", "gateways", "httproutes"])
+def test_a_kind_that_may_not_be_listed_is_not_checked(lab, resource):
+    objects = [*SHOP, ingress("web"), route("web"), service("typo", selector=TYPO)]
+    result = lab.run("H38", *objects, fault("api-forbids", request=f"/{resource}"))
+    assert result.levels == {"H38.selector shop/typo": "WARN"}
+    assert f"may not list {resource}." in result.facts["left_out"][resource]

@@ -9,6 +9,7 @@ import pytest
 from kubernetes import client as kubernetes
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.objects import NOT_FORWARDED_CAUSE
 from rke2_acceptance.queries.requests import (
     WORKSTATION,
     ApiGet,
@@ -155,6 +156,51 @@ def test_a_proxy_that_fails_during_the_run_does_not_make_a_kind_look_absent(site
     assert get(client).status == 200
     site.respond = lambda _: reply
     assert "not from Kubernetes" in get(client, "/apis/cilium.io/v2/ciliumnodes").reason
+
+
+@pytest.mark.parametrize(
+    ("path", "reply"),
+    [
+        ("/readyz", NOT_FOUND),
+        ("/readyz", Reply(200, LOGIN_PAGE, "text/html")),
+        ("/readyz", Reply(302, b"", headers={"Location": "/dashboard"})),
+        ("/metrics", Reply(200, b"# TYPE go_goroutines gauge\ngo_goroutines 4000\n", TEXT)),
+        ("/metrics", Reply(200, b"go_goroutines 4000\n", TEXT, AUDITED)),
+        ("/metrics", Reply(200, b"", TEXT)),
+        ("/metrics", Reply(401, b'{"type":"error","status":"401","message":"Unauthorized"}')),
+    ],
+)
+@pytest.mark.parametrize("headers", [{}, AUDITED], ids=["without Audit-Id", "with Audit-Id"])
+def test_a_path_that_rancher_answers_itself_is_not_forwarded(site, path, reply, headers):
+    client = site.connect()
+    site.respond = lambda _: Reply(headers=headers)
+    assert get(client).status == 200
+    site.respond = lambda _: reply
+    assert get(client, path).reason.cause == NOT_FORWARDED_CAUSE
+
+
+@pytest.mark.parametrize(
+    ("path", "reply", "cause"),
+    [
+        ("/readyz", Reply(200, b"ok", TEXT), NOT_FORWARDED_CAUSE),
+        ("/metrics", build_status(401, "Unauthorized"), NOT_FORWARDED_CAUSE),
+        ("/metrics", build_status(401, "Unauthorized", AUDITED), "does not accept"),
+        ("/readyz", Reply(503, NGINX_503, "text/html"), "is not from Kubernetes"),
+        (KUBELET, Reply(200, LOGIN_PAGE, "text/html"), "is not from Kubernetes"),
+        (KUBELET, Reply(200, b'{"node": {}}'), "is not from Kubernetes"),
+    ],
+)
+def test_the_audit_id_tells_a_proxys_reply_from_the_api_servers(site, path, reply, cause):
+    client = site.connect()
+    site.respond = lambda _: Reply(headers=AUDITED)
+    assert get(client).status == 200
+    site.respond = lambda _: reply
+    assert cause in get(client, path).reason.cause
+
+
+def test_another_programs_metrics_are_not_those_of_a_kubelet(site):
+    site.respond = lambda _: Reply(200, b"go_goroutines 4000\n", TEXT)
+    assert "not from Kubernetes" in get(site.connect(), f"{NODES}/cp1/proxy/metrics").reason
 
 
 def test_a_disconnected_rancher_agent_is_not_blamed_on_an_api_group(site):

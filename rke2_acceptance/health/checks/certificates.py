@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
@@ -15,8 +16,11 @@ from rke2_acceptance.components.nodes.certificates import (
     list_required_files,
 )
 from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.health import certificate_events
+from rke2_acceptance.health.api_findings import leave_out_if_forbidden, needs_api
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.access import Rke2Paths
+from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -24,6 +28,8 @@ from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import Units, get_rke2_unit_name, parse_start_time
+from rke2_acceptance.queries.kube.events import Event
+from rke2_acceptance.queries.kube.lists import get_nodes, read_pages
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -36,10 +42,12 @@ from rke2_acceptance.rolls.version import parse_kubernetes_version
 from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
+    from rke2_acceptance.health.certificate_events import ReportedCertificate
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 # A start of RKE2 renews the certificates that expire within this time. It grew in May 2025.
 _RENEWAL_PERIOD: Final = timedelta(days=120)
@@ -161,16 +169,7 @@ def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         expiry = certificate.not_after
         days_left.append(_count_days(ctx, expiry))
         if days_left[-1] < limit:
-            yield Finding(
-                f"a certificate in {name} {_describe_expiry(ctx, expiry)}",
-                code="H3.expiry",
-                where=node.name,
-                urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.CLUSTER_DOWN,
-                expected=f"expected at least {limit:g} days",
-                details=(f"{name}: {certificate.subject}",),
-                fix=("Plan a rotation with `rke2 certificate rotate-ca`; a restart renews no CA.",),
-                cause="CA certificates",
-            )
+            yield _describe_ca_expiry(ctx, node.name, name, certificate.subject, expiry)
     if days_left:
         _record_days_remaining(ctx, node.name, min(days_left), limit)
 
@@ -198,6 +197,118 @@ def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
             ),
             cause=API_CAUSE if expiry <= ctx.now else "",
         )
+
+
+@needs_api
+def check_certificate_events(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the nodes whose certificates expire soon, according to RKE2's Events."""
+    return _check_events(ctx, "H1", _check_reported_certificates)
+
+
+@needs_api
+def check_ca_events(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the nodes whose CAs expire soon, according to RKE2's Events."""
+    return _check_events(ctx, "H3", _check_reported_cas)
+
+
+def _check_events(
+    ctx: HealthContext,
+    check_id: str,
+    check: Callable[[HealthContext, RegisteredNode, ReportedCertificate], Iterator[Finding]],
+) -> Iterator[Finding]:
+    """Yield what `check` finds about the most urgent certificate that each node has reported."""
+    request = certificate_events.build_events_request(ctx.cluster)
+    result = ctx.client.send([request])[request]
+    if leave_out_if_forbidden(ctx, result, "RKE2's warnings", "events"):
+        return
+    nodes = get_nodes(ctx)
+    events = read_pages(ctx.client, result, Event)
+    for name, warning in certificate_events.find_warnings(events, nodes.values(), check_id).items():
+        diagnose = (f"kubectl -n default events --for {shlex.quote(f'node/{name}')}",)
+        if not warning:
+            message = "RKE2 warns of a certificate, but its Event has no date that can be read"
+            code = f"{check_id}.unknown"
+            yield Finding(message, code=code, where=name, level=Level.UNKNOWN, diagnose=diagnose)
+        expiring = [item for item in warning if not item.is_start]
+        premature = [item for item in warning if item.is_start and item.date > ctx.now]
+        for certificate in premature[:1] + sorted(expiring, key=lambda item: item.date)[:1]:
+            source = f"RKE2 reported this in an Event at {certificate.reported_at:%F %R}Z."
+            for finding in check(ctx, nodes[name], certificate):
+                yield finding.copy_with(details=(*finding.details, source), diagnose=diagnose)
+
+
+def _check_reported_certificates(
+    ctx: HealthContext, node: RegisteredNode, certificate: ReportedCertificate
+) -> Iterator[Finding]:
+    """Yield a finding if a certificate that RKE2 renews is not valid yet, or expires soon."""
+    expiry = certificate.date
+    if certificate.is_start:
+        message = f"{certificate.file} is not valid yet"
+        yield Finding(message, code="H1.not-yet-valid", where=node.name)
+        return
+    _record_days_remaining(
+        ctx, node.name, _count_days(ctx, expiry), ctx.limits.certificate_fail_days
+    )
+    if level := _get_level(ctx, expiry):
+        unit = "rke2-server" if node.role is Role.CONTROL_PLANE else "rke2-agent"
+        yield Finding(
+            f"{certificate.file} {_describe_expiry(ctx, expiry)}",
+            code="H1.expiry",
+            where=node.name,
+            level=level,
+            urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
+            fix=_format_renewal_steps(
+                ctx, node.name, unit, expiry, get_renewal_period(node.kubelet)
+            ),
+            cause=f"certificates {node.name}",
+        )
+
+
+def _check_reported_cas(
+    ctx: HealthContext, node: RegisteredNode, certificate: ReportedCertificate
+) -> Iterator[Finding]:
+    """Yield a finding if a CA expires soon. H1 reports one that is not valid yet."""
+    days = _count_days(ctx, certificate.date)
+    _record_days_remaining(ctx, node.name, days, ctx.limits.ca_fail_days)
+    if days < ctx.limits.ca_fail_days:
+        yield _describe_ca_expiry(
+            ctx, node.name, certificate.file, certificate.subject, certificate.date
+        )
+
+
+def check_own_certificate(ctx: HealthContext) -> Iterator[Finding]:
+    """Warn if the run's own kubeconfig expires soon. That is no fault of the cluster."""
+    login = ctx.cluster.api_login
+    if login is None or login.certificate_expiry is None:
+        return
+    limit = ctx.limits.certificate_fail_days
+    if _count_days(ctx, login.certificate_expiry) < limit:
+        yield Finding(
+            f"its client certificate {_describe_expiry(ctx, login.certificate_expiry)}",
+            code="H4.expiry",
+            where="kubeconfig",
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
+            expected=f"expected at least {limit:g} days",
+            details=("If it is a copy of rke2.yaml, that server's certificates may expire too.",),
+            fix=("Get a new kubeconfig from a server or from the cluster's owner.",),
+        )
+
+
+def _describe_ca_expiry(
+    ctx: HealthContext, node_name: str, file: str, subject: str, expiry: datetime
+) -> Finding:
+    """Return the finding for a CA that expires soon."""
+    return Finding(
+        f"a certificate in {file} {_describe_expiry(ctx, expiry)}",
+        code="H3.expiry",
+        where=node_name,
+        urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.CLUSTER_DOWN,
+        expected=f"expected at least {ctx.limits.ca_fail_days:g} days",
+        details=(f"{file}: {subject}",),
+        fix=("Plan a rotation with `rke2 certificate rotate-ca`; a restart renews no CA.",),
+        cause="CA certificates",
+    )
 
 
 def _check_renewable(
@@ -264,6 +375,13 @@ def _list_renewal_steps(ctx: HealthContext, node: Node, expiry: datetime) -> tup
         version = value_or_unknown(lambda: ctx.query(Installation).binary_version(node))
         if not isinstance(version, Unknown):
             period = get_renewal_period(version)
+    return _format_renewal_steps(ctx, node.name, get_rke2_unit_name(node), expiry, period)
+
+
+def _format_renewal_steps(
+    ctx: HealthContext, node_name: str, unit: str, expiry: datetime, period: timedelta
+) -> tuple[str, ...]:
+    """Return the renewal steps for a release whose restart renews within this period."""
     if expiry - ctx.now > period:
         advice = (
             f"Restart RKE2 after {expiry - period:%Y-%m-%d}, because a restart is only sure to "
@@ -272,7 +390,7 @@ def _list_renewal_steps(ctx: HealthContext, node: Node, expiry: datetime) -> tup
         return (advice,)
     return (
         "A restart renews it. Restart one node at a time, and not while etcd is full.",
-        f"on {node.name}: sudo systemctl restart {get_rke2_unit_name(node)}",
+        f"on {node_name}: sudo systemctl restart {unit}",
     )
 
 

@@ -11,10 +11,18 @@ from rke2_acceptance.components.nodes.api import (
     build_local_readyz_command,
     read_local_readyz,
 )
+from rke2_acceptance.components.nodes.identity import (
+    build_kube_system_request,
+    parse_kube_system_uid,
+)
 from rke2_acceptance.components.nodes.kubelets import query_kubelets
 from rke2_acceptance.components.nodes.listeners import LOOPBACK
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.api_findings import is_target_silent, needs_api
+from rke2_acceptance.health.api_findings import (
+    is_target_silent,
+    leave_out_if_not_forwarded,
+    needs_api,
+)
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks.vip import check_one_holder
 from rke2_acceptance.health.evictions import check_evictions, group_evicted_pods
@@ -84,11 +92,16 @@ def query_api_server_metrics(ctx: HealthContext, node: Node) -> Metrics:
     return parse_metrics(require_success(ctx.client.send([request])[request]).text)
 
 
+def fetch_endpoint_metrics(ctx: HealthContext) -> Result:
+    """Return the response to a request for `/metrics` at the API's endpoint."""
+    request = KubeGet("/metrics", ctx.limits.kubectl)
+    return ctx.client.send([request])[request]
+
+
 def query_endpoint_metrics(ctx: HealthContext) -> Metrics:
     """Return the same metrics of whichever API server answers at the endpoint."""
-    request = KubeGet("/metrics", ctx.limits.kubectl)
     return objects.parse_response(
-        ctx.client.send([request])[request],
+        fetch_endpoint_metrics(ctx),
         lambda text: parse_metrics("".join(re.findall(rf"(?m)^(?:{_API_SERIES}).*\n", text))),
     )
 
@@ -213,6 +226,10 @@ def _check_endpoint(ctx: HealthContext) -> Iterator[Finding]:
             cause=API_CAUSE,
             symptom_of=(*_ETCD_CAUSES, *causes.list_dead_member_ids(*servers)),
         )
+    elif leave_out_if_not_forwarded(ctx, result, "readiness"):
+        # The proxy would answer the same way if the API were down, so an object must be readable.
+        namespace = build_kube_system_request(ctx.cluster)
+        objects.parse_response(ctx.client.send([namespace])[namespace], parse_kube_system_uid)
     elif objects.parse_response(result, str) != "ok":
         raise ParseError("/readyz did not return `ok`")
     elif ctx.cluster.is_api_only:

@@ -9,7 +9,12 @@ import re
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.health.api_findings import build_object_finding, is_recent, needs_api
+from rke2_acceptance.health.api_findings import (
+    build_object_finding,
+    is_recent,
+    leave_out_if_forbidden,
+    needs_api,
+)
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.lists import (
     get_endpoints,
@@ -105,10 +110,10 @@ def _list_published_services(ctx: HealthContext) -> list[Service]:
     """Return the Services that get traffic from outside, directly or through a route."""
     routed = {
         f"{ingress.namespace}/{backend.name}"
-        for ingress in get_objects(ctx, Ingress)
+        for ingress in _get_if_permitted(ctx, Ingress) or ()
         for backend in ingress.backends
     }
-    for route in _get_if_installed(ctx, HttpRoute):
+    for route in _get_if_installed(ctx, HttpRoute) or ():
         routed.update(route.services)
     return [
         service
@@ -131,7 +136,7 @@ def _has_static_selector(service: Service) -> bool:
 @needs_api
 def check_ingress_backends(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a warning for each Service or port that an Ingress names and that does not exist."""
-    ingresses = _select_settled(ctx, get_objects(ctx, Ingress))
+    ingresses = _select_settled(ctx, _get_if_permitted(ctx, Ingress) or ())
     services = {str(service): service for service in get_objects(ctx, Service)}
     for ingress in ingresses:
         for backend in ingress.backends:
@@ -157,10 +162,12 @@ def _accepts_port(service: Service, wanted: str | int) -> bool:
 @needs_api
 def check_ingress_classes(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a warning for each Ingress for which no controller is responsible."""
-    classes = get_objects(ctx, IngressClass)
+    classes = _get_if_permitted(ctx, IngressClass)
+    if classes is None:
+        return
     names = {ingress_class.name for ingress_class in classes}
     has_default = any(ingress_class.serves_ingresses_without_class for ingress_class in classes)
-    for ingress in _select_settled(ctx, get_objects(ctx, Ingress)):
+    for ingress in _select_settled(ctx, _get_if_permitted(ctx, Ingress) or ()):
         name = ingress.spec.ingress_class_name
         # Without that field, a controller may serve it by rules of its own, as an address shows.
         # With the field, an address may be left over from a controller that was removed.
@@ -185,7 +192,7 @@ def check_ingress_classes(ctx: HealthContext) -> Iterator[Finding]:
 @needs_api
 def check_gateways(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a warning for each Gateway or listener that its controller has not programmed."""
-    for gateway in _select_settled(ctx, _get_if_installed(ctx, Gateway)):
+    for gateway in _select_settled(ctx, _get_if_installed(ctx, Gateway) or ()):
         if not gateway.status.find("Programmed"):
             yield _warn("H38.gateway", gateway, "no controller has programmed the Gateway")
         elif conditions := _list_unmet_conditions(ctx, gateway.status):
@@ -199,11 +206,12 @@ def check_gateways(ctx: HealthContext) -> Iterator[Finding]:
 @needs_api
 def check_routes(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a warning for each HTTPRoute that has no Gateway, is rejected or lacks a backend."""
-    routes = _select_settled(ctx, _get_if_installed(ctx, HttpRoute))
-    gateways = set(map(str, _get_if_installed(ctx, Gateway)))
+    routes = _select_settled(ctx, _get_if_installed(ctx, HttpRoute) or ())
+    gateways = _get_if_installed(ctx, Gateway)
+    gateway_names = set(map(str, gateways or ()))
     for route in routes:
         for name in route.gateways:
-            if name not in gateways:
+            if gateways is not None and name not in gateway_names:
                 message = f"the HTTPRoute attaches to the Gateway {name}, which does not exist"
                 yield _warn("H38.route", route, message)
         for status in route.parent_statuses:
@@ -227,10 +235,18 @@ def _list_unmet_conditions(ctx: HealthContext, status: Status) -> list[str]:
     ]
 
 
-def _get_if_installed(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT]:
-    """Return the objects of a custom resource, or none if the API does not serve that kind."""
+def _get_if_installed(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT] | None:
+    """Return what `_get_if_permitted` does, or an empty list if the API does not serve the kind."""
     if is_kind_absent(ctx, get_first_page(ctx, kind.path)):
         return []
+    return _get_if_permitted(ctx, kind)
+
+
+def _get_if_permitted(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT] | None:
+    """Return the objects of a kind, or None if the user may not list them."""
+    _, _, group, _, plural = kind.path.split("/")
+    if leave_out_if_forbidden(ctx, get_first_page(ctx, kind.path), plural, f"{plural}.{group}"):
+        return None
     return get_objects(ctx, kind)
 
 

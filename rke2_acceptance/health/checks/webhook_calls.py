@@ -1,7 +1,8 @@
 """H21: the API servers can call the required webhooks, which Ready pods alone do not prove.
 
 The API servers count failed calls, but not when they happened. A webhook with such calls is
-therefore contacted through the API server's proxy, to see whether it is unreachable now.
+therefore contacted through the API server's proxy, to see whether it is unreachable now. If
+Rancher hides those counters, every required webhook is contacted.
 """
 
 from __future__ import annotations
@@ -13,11 +14,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from rke2_acceptance.health.api_findings import is_target_silent
+from rke2_acceptance.health.api_findings import is_target_silent, leave_out_if_not_forwarded
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.components import (
     WEBHOOK_CALLS_METRIC,
     WEBHOOK_REJECTIONS_METRIC,
+    fetch_endpoint_metrics,
     query_api_server_metrics,
     query_endpoint_metrics,
 )
@@ -48,12 +50,15 @@ def check_calls(
     ctx: HealthContext, webhooks: Sequence[tuple[Reference, Webhook]]
 ) -> Iterator[Finding]:
     """Yield the webhooks whose calls fail. Each is given with the name of its configuration."""
-    failed, total = _count_calls(ctx)
+    lacks_counters = ctx.cluster.is_api_only and leave_out_if_not_forwarded(
+        ctx, fetch_endpoint_metrics(ctx), "failed webhook calls"
+    )
+    failed, total = (Counter[str](), Counter[str]()) if lacks_counters else _count_calls(ctx)
     errors = _find_controller_errors(ctx)
     for configuration, webhook in webhooks:
         name = webhook.name
         error = errors.get(name, "")
-        if not (failed[name] or error):
+        if not (failed[name] or error or lacks_counters):
             continue
         service = webhook.client_config.service
         obstacle = _probe(ctx, service) if service else None

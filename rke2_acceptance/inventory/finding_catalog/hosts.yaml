@@ -54,7 +54,9 @@ H4.expiry:
   meaning: >-
     The client certificate in the admin host's kubeconfig has expired or expires soon. RKE2 never
     renews a copy.
-  limit: It fails with fewer than {certificate_fail_days} days left.
+  limit: >-
+    It fails with fewer than {certificate_fail_days} days left. Without SSH, it is about the run's
+    own kubeconfig, and only warns.
   repair: Copy rke2.yaml from a server again, and set its `server` to the cluster's API endpoint.
 
 H5.older:

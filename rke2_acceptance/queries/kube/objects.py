@@ -33,6 +33,8 @@ T = TypeVar("T")
 
 FORBIDDEN_CAUSE: Final = "the API returned HTTP 403"
 """The cause that the findings of all refused requests share."""
+NOT_FORWARDED_CAUSE: Final = "a proxy such as Rancher does not forward this path to the API server"
+"""The cause of the findings for `/readyz` and `/metrics` if only the API's objects can be read."""
 
 
 class _FailureStatus(JsonModel, frozen=True):

@@ -6,8 +6,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.health.removed_parts import list_open_failures
-from rke2_acceptance.inventory.health_checks import explain_left_out, explain_missing_access
+from rke2_acceptance.inventory.health_checks import (
+    explain_left_out,
+    explain_missing_access,
+    find_check,
+)
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.left_out import format_left_out, list_left_out
 from rke2_acceptance.session import target
@@ -17,6 +22,7 @@ from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.inventory.cluster import Cluster
 
 
 def deselect_inapplicable_checks(session: pytest.Session) -> None:
@@ -29,14 +35,20 @@ def deselect_inapplicable_checks(session: pytest.Session) -> None:
     cluster, selected = config.stash[CLUSTER], config.stash[SELECTED_ITEMS]
     explain = explain_missing_access if cluster.discovery_errors else explain_left_out
     checks = {check: item for item in selected if (check := get_check_id(item))}
-    reasons = {check: reason for check in checks if (reason := explain(cluster, check))}
+    with_evidence = cluster.api_login.checks_with_evidence if cluster.api_login else frozenset()
+    reasons = {
+        check: reason
+        for check in checks
+        if check not in with_evidence
+        and (reason := explain_missing_access(cluster, check) or explain(cluster, check))
+    }
     if reasons and settings.runs_checks(config):
         log = target.read_log(config)
         reasons = {
             check: explain_missing_access(cluster, check)
             or reason + _describe_last_failure(log, check)
             for check, reason in reasons.items()
-            if explain_missing_access(cluster, check) or not _has_open_failure(log, check)
+            if not _must_run_again(cluster, log, check)
         }
     if not reasons:
         return
@@ -50,10 +62,17 @@ def deselect_inapplicable_checks(session: pytest.Session) -> None:
     config.hook.pytest_deselected(items=left_out)
 
 
-def _has_open_failure(log: LogState, check: str) -> bool:
-    """Return whether the check has a failure whose removal no run has reported yet."""
-    record = log.checks.get(check)
-    return bool(record and list_open_failures(log.health.get(record.identity, check)))
+def _must_run_again(cluster: Cluster, log: LogState, check_id: str) -> bool:
+    """Return whether a check that would be left out has an earlier result that it must settle."""
+    record = log.checks.get(check_id)
+    if record is None:
+        return False
+    if not explain_missing_access(cluster, check_id):
+        return bool(list_open_failures(log.health.get(record.identity, check_id)))
+    # Without this run, a warning that RKE2 no longer posts would stay open for ever.
+    check = find_check(check_id)
+    was_reported = record.is_api_only and bool(get_findings(record))
+    return bool(check and check.has_api_evidence and was_reported)
 
 
 def _describe_last_failure(log: LogState, check: str) -> str:

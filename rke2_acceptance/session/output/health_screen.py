@@ -9,6 +9,7 @@ import pytest
 
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings
+from rke2_acceptance.inventory.access import NOT_CHECKED
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import get_terminal_width, shorten
@@ -108,6 +109,9 @@ def _format_row(record: GateRecord) -> str:
         values.describe_count(group) or values.format_measurement(group[0])
         for group in values.group_measurements(record)
     ]
+    entries = list_left_out({}, [record])
+    if portions := [entry.portion for entry in entries if entry.reason.startswith(NOT_CHECKED)]:
+        readings.insert(0, f"not checked: {' and '.join(portions)}")
     while readings[1:] and len(margin + ", ".join(readings)) > get_terminal_width():
         readings.pop()
     text = ", ".join(readings) or to_single_line(record.title or "").removesuffix(".")

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.queries.kube.objects import NOT_FORWARDED_CAUSE
 from rke2_acceptance.queries.requests import KubeGet, format_kube_request
 from rke2_acceptance.queries.x509 import parse_certificate
 from rke2_acceptance.transport.errors import (
@@ -19,6 +20,7 @@ from rke2_acceptance.transport.errors import (
 from rke2_acceptance.transport.kube.direct_http_client import (
     ForeignReplyError,
     LoginRejectedError,
+    NotForwardedError,
     RedirectError,
 )
 from rke2_acceptance.transport.kube.direct_stream import ConnectError
@@ -98,6 +100,19 @@ def describe_request_failure(
         details=[to_printable_line(format_kube_request(request)), *_describe_route(kubeconfig)],
         hint=hint,
         cause=f"{server} does not respond in time" if is_server_slow else "",
+    )
+
+
+def describe_not_forwarded(
+    kubeconfig: UserKubeconfig, request: KubeRequest, error: NotForwardedError
+) -> Finding:
+    """Return the finding for a path that the proxy in front of the API answers itself."""
+    return Finding(
+        NOT_FORWARDED_CAUSE,
+        where=kubeconfig.server,
+        details=[to_printable_line(format_kube_request(request)), _describe_reply(error.reply)],
+        fix=["use a kubeconfig whose `server` is the cluster's own API endpoint"],
+        cause=NOT_FORWARDED_CAUSE,
     )
 
 

@@ -16,6 +16,7 @@ from rke2_acceptance.transport.kube.reply_origin import (
     has_audit_id,
     is_from_kubernetes,
     is_login_rejected,
+    is_not_forwarded,
 )
 
 if TYPE_CHECKING:
@@ -50,6 +51,10 @@ class ForeignReplyError(UnusableReplyError):
     """Something in front of Kubernetes wrote the reply."""
 
 
+class NotForwardedError(UnusableReplyError):
+    """A proxy that forwards other requests to Kubernetes has answered this one itself."""
+
+
 class DirectHttpClient(KubeHttpClient):
     """Reads from the kubeconfig's server with one credential, and returns only Kubernetes' replies.
 
@@ -57,6 +62,7 @@ class DirectHttpClient(KubeHttpClient):
 
     Attributes:
         expects_audit_id: Whether the server's replies are known to have the Audit-Id header.
+        has_reached_api: Whether Kubernetes has answered a request through this server.
     """
 
     def __init__(self, kubeconfig: UserKubeconfig, credential: Credential, limits: Limits) -> None:
@@ -73,6 +79,7 @@ class DirectHttpClient(KubeHttpClient):
             server_name=settings.tls_server_name or settings.url.endpoint.host.removesuffix("."),
         )
         self.expects_audit_id = False
+        self.has_reached_api = False
         self._credential = credential
         self._kubeconfig = kubeconfig
         self._host_header = settings.url.authority
@@ -84,6 +91,10 @@ class DirectHttpClient(KubeHttpClient):
         full_path = self._kubeconfig.settings.url.path + path
         reply = super().get(full_path, deadline, max_bytes, self._add_headers(headers))
         reply = _decompress(reply, max_bytes)
+        if self.has_reached_api and is_not_forwarded(
+            path, reply, expects_audit_id=self.expects_audit_id
+        ):
+            raise NotForwardedError(reply)
         if is_login_rejected(path, reply):
             raise LoginRejectedError(reply)
         if reply.status in _REDIRECTS:
@@ -92,6 +103,7 @@ class DirectHttpClient(KubeHttpClient):
             raise ForeignReplyError(reply)
         if has_audit_id(reply):
             self.expects_audit_id = True
+        self.has_reached_api = True
         return reply
 
     def _add_headers(self, headers: Headers) -> Headers:

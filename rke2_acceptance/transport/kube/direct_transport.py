@@ -16,6 +16,7 @@ from rke2_acceptance.transport.errors import (
 )
 from rke2_acceptance.transport.kube.api_transport import KubeTransport, is_throttled
 from rke2_acceptance.transport.kube.direct_failures import (
+    describe_not_forwarded,
     describe_request_failure,
     describe_server_failure,
 )
@@ -23,6 +24,7 @@ from rke2_acceptance.transport.kube.direct_http_client import (
     DirectHttpClient,
     ForeignReplyError,
     LoginRejectedError,
+    NotForwardedError,
     UnusableReplyError,
 )
 
@@ -103,11 +105,14 @@ class DirectKubeTransport(KubeTransport):
                 for earlier in self._direct_clients.values():
                     earlier.close_idle_connections()
                     client.expects_audit_id |= earlier.expects_audit_id
+                    client.has_reached_api |= earlier.has_reached_api
                 self._direct_clients[credential] = client
             return self._direct_clients[credential]
 
     def _describe(self, request: KubeRequest, credential: Credential, error: Exception) -> Finding:
         """Return the finding for a failed request."""
+        if isinstance(error, NotForwardedError):
+            return describe_not_forwarded(self._user_kubeconfig, request, error)
         finding = describe_server_failure(self._user_kubeconfig, credential, error)
         if finding is None:
             return describe_request_failure(self._user_kubeconfig, request, error)

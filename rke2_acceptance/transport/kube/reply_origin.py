@@ -14,11 +14,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.kube.http_client import HttpReply
 
 _MAX_ERROR_BYTES: Final = 64 * 1024
+_REFUSALS: Final = frozenset({HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN})
 _HTML_START: Final = re.compile(rb"\s*<(?:!doctype|html|head|body|\?xml)", re.IGNORECASE)
 _HTML_TITLE: Final = re.compile(r"<(?:title|h1)[^<>]*>([^<]+)<", re.IGNORECASE)
 _HEALTH_PATH: Final = re.compile(r"/(?:readyz|livez|healthz)(?:/.*)?")
 _HEALTH_BODY: Final = re.compile(rb"ok\s*\Z|\[[+-]\]|internal server error: |warn: ")
-_METRICS_BODY: Final = re.compile(rb"\s*(?:#|[A-Za-z_:][\w:]*(?:\{| [-+\d])|\Z)")
+# Every Go program has metrics, and Rancher's page looks just like that of an API server.
+_API_SERVER_METRIC: Final = re.compile(rb"(?m)^(?:# \w+ )?apiserver_request_total\b")
+_KUBELET_METRICS_PATH: Final = re.compile(r"/api/v1/nodes/[^/]+/proxy/metrics")
 _OBJECT_PATH: Final = re.compile(r"/apis?(?:/.*)?")
 _GROUP_PATH: Final = re.compile(r"/apis/.+")
 _RELAYED_PATH: Final = re.compile(
@@ -40,11 +43,27 @@ def is_from_kubernetes(path: str, reply: HttpReply, *, expects_audit_id: bool) -
     """Return whether an API server wrote or relayed the reply to a GET of this path.
 
     A proxy may drop the Audit-Id header, and then only the content tells. `expects_audit_id` says
-    that the header has arrived before, so that an error without it is the proxy's own.
+    that the header has arrived before, so that a reply without it is usually the proxy's own.
     """
+    path = path.partition("?")[0]
+    if _is_diagnostic_path(path) and not _could_be_diagnostic_reply(path, reply):
+        return False
     if has_audit_id(reply):
         return True
-    path = path.partition("?")[0]
+    if expects_audit_id and _needs_audit_id(path, reply):
+        return False
+    return _has_kubernetes_content(path, reply, expects_audit_id=expects_audit_id)
+
+
+def _needs_audit_id(path: str, reply: HttpReply) -> bool:
+    """Return whether a proxy could easily have written the same, so that only the header tells."""
+    if reply.status == HTTPStatus.OK:
+        return is_relayed(path) or not _OBJECT_PATH.fullmatch(path)
+    return _is_diagnostic_path(path) and reply.status in _REFUSALS
+
+
+def _has_kubernetes_content(path: str, reply: HttpReply, *, expects_audit_id: bool) -> bool:
+    """Return whether a reply without the Audit-Id header looks like one of Kubernetes."""
     content_type = reply.get_header("Content-Type").lower()
     if content_type.startswith("text/html"):
         return False
@@ -57,6 +76,18 @@ def is_from_kubernetes(path: str, reply: HttpReply, *, expects_audit_id: bool) -
     # Rancher writes a Status of its own if it cannot reach the cluster.
     is_outage = reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR
     return not (is_outage and (expects_audit_id or _is_rancher_outage(path, reply.body)))
+
+
+def is_not_forwarded(path: str, reply: HttpReply, *, expects_audit_id: bool) -> bool:
+    """Return whether a working proxy has answered a health or metrics path in the API's place.
+
+    For its own cluster, Rancher forwards only the paths of the API. It answers `/readyz` with 404,
+    and `/metrics` with its own metrics, or with 401 if the user is not an administrator.
+    """
+    is_outage = reply.status >= 500 or reply.status == HTTPStatus.TOO_MANY_REQUESTS
+    if is_outage or not _is_diagnostic_path(path.partition("?")[0]):
+        return False
+    return not is_from_kubernetes(path, reply, expects_audit_id=expects_audit_id)
 
 
 def is_login_rejected(path: str, reply: HttpReply) -> bool:
@@ -96,13 +127,31 @@ def summarize_reply(reply: HttpReply) -> str:
     return to_printable_line(text.partition("\n")[0])
 
 
+def _is_diagnostic_path(path: str) -> bool:
+    """Return whether the path is that of the API server's own health or metrics."""
+    return path == "/metrics" or bool(_HEALTH_PATH.fullmatch(path))
+
+
+def _could_be_diagnostic_reply(path: str, reply: HttpReply) -> bool:
+    """Return whether an API server could answer this way, whichever headers a proxy has added."""
+    if reply.status == HTTPStatus.NOT_FOUND:
+        return path not in {"/metrics", "/readyz"}
+    if reply.status in _REFUSALS:
+        return _parse_status(reply) is not None
+    if reply.status != HTTPStatus.OK:
+        return True
+    if path == "/metrics":
+        return bool(_API_SERVER_METRIC.search(reply.body))
+    return bool(_HEALTH_BODY.match(reply.body))
+
+
 def _is_expected_content(path: str, body: bytes, content_type: str) -> bool:
     """Return whether Kubernetes could send this body with the status 200."""
+    if _KUBELET_METRICS_PATH.fullmatch(path):
+        return b"\nkubelet_" in b"\n" + body
     if is_relayed(path):
         # A container may print anything, even HTML.
         return True
-    if path == "/metrics":
-        return bool(_METRICS_BODY.match(body))
     if path.rstrip("/") == "/version":
         return b'"gitVersion"' in body
     if not _OBJECT_PATH.fullmatch(path):
@@ -118,7 +167,7 @@ def _is_plain_text_error(path: str, reply: HttpReply) -> bool:
     text = reply.body[:_MAX_ERROR_BYTES].strip()
     if reply.status == HTTPStatus.NOT_FOUND:
         # Traefik and Rancher use the same words, but every cluster has the core API.
-        is_always_served = re.fullmatch(r"/api(?:/.*)?|/apis/?|/version/?|/readyz", path)
+        is_always_served = re.fullmatch(r"/api(?:/.*)?|/apis/?|/version/?", path)
         return text == b"404 page not found" and not is_always_served
     if reply.status == HTTPStatus.SERVICE_UNAVAILABLE:
         is_unavailable = text == b"service unavailable" or _BACKEND_UNREACHABLE in text.lower()

@@ -7,6 +7,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from rke2_acceptance.components.control_plane.charts import PendingChart
 from rke2_acceptance.components.control_plane.helm_releases import (
     find_newest_release,
     read_releases,
@@ -14,12 +15,14 @@ from rke2_acceptance.components.control_plane.helm_releases import (
 from rke2_acceptance.health.checks import charts
 from rke2_acceptance.health.examination.helm_log import find_failed_attempt
 from rke2_acceptance.health.examination.object_reader import ContainerLog, LogIsGoneError, Usage
+from rke2_acceptance.health.examination.subjects import Kind, Subject, list_subjects
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import METADATA_ONLY
 from rke2_acceptance.queries.kube.model import Object, Reference, decode
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.workloads import Job
 from rke2_acceptance.queries.requests import HttpResponse, KubeGet
+from rke2_acceptance.rolls.checks.charts import _describe_pending
 from selftests.health.cluster_changes import api_answers
 from selftests.health.harness import merge
 
@@ -217,6 +220,11 @@ def test_without_the_release_a_new_job_is_judged_by_its_log(monkeypatch, exit_co
     monkeypatch.setattr(target, lambda _: reader)
     findings = charts._check_logs(build_context(), [CHART], [build_job(0, is_complete=True)])
     assert [finding.code for finding in findings] == codes
+
+
+def test_the_finding_of_a_roll_leads_to_the_job_of_its_chart():
+    finding = _describe_pending(PendingChart(CHART))
+    assert list_subjects(None, finding) == [Subject(Kind.WORKLOAD, str(INSTALLER))]
 
 
 @pytest.mark.thorough

@@ -12,6 +12,7 @@ from rke2_acceptance.health.examination import object_reader
 from rke2_acceptance.health.examination.chains import ObjectExaminer
 from rke2_acceptance.health.registry import require_health_check
 from rke2_acceptance.inventory.verdicts import CheckFailedError
+from rke2_acceptance.lab.components.rolls.charts import rerun_chart_jobs
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import withhold_user_fields
@@ -100,6 +101,11 @@ def installer(chart, body):
         delete("Job", namespace=SYSTEM, name=name),
         merge("Job", body, namespace=SYSTEM, name=name),
     ]
+
+
+def fail_upgrade(world):
+    world.rolls.failing_charts.add("rke2-coredns")
+    rerun_chart_jobs(world, world.now())
 
 
 def pending_claim(provisioner, warning):
@@ -227,6 +233,7 @@ CHAINS = {
         ],
         "matches no node",
     ),
+    "an upgrade that fails although its Job completes": ([fail_upgrade], "spec.selector"),
     "a Job that cannot create pods": (
         [
             *installer("rke2-coredns", {}),

@@ -48,7 +48,7 @@ def _verify_pending_upgrade_passes(workstation: Workstation) -> None:
     workload_faults.set_chart_values({"holdUpgrade": True})
     workload_faults.wait_for_release("pending-upgrade")
     output = workstation.run_suite("pending", "health", "H19", "-v")
-    if "Helm's result" in output:
+    if "not checked" in output:
         raise UnexpectedResultError(f"a release was not checked\n{format_tail(output, 40)}")
     resume = json.dumps({"spec": {"suspend": False}})
     cluster.kubectl(_IN_SYSTEM_NAMESPACE, "patch", "job", _HOOK, f"--patch={resume}")

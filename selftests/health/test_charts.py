@@ -3,7 +3,7 @@
 import json
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
-from unittest.mock import MagicMock
+from unittest.mock import ANY, MagicMock
 
 import pytest
 
@@ -16,15 +16,18 @@ from rke2_acceptance.health.checks import charts
 from rke2_acceptance.health.examination.helm_log import find_failed_attempt
 from rke2_acceptance.health.examination.object_reader import ContainerLog, LogIsGoneError, Usage
 from rke2_acceptance.health.examination.subjects import Kind, Subject, list_subjects
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import METADATA_ONLY
 from rke2_acceptance.queries.kube.model import Object, Reference, decode
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.workloads import Job
+from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.queries.requests import HttpResponse, KubeGet
-from rke2_acceptance.rolls.checks.charts import _describe_pending
+from rke2_acceptance.rolls.checks import charts as roll_charts
 from selftests.health.cluster_changes import api_answers
 from selftests.health.harness import merge
+from selftests.rolls.refusals.answers import build_query
 
 NOW = datetime(2026, 12, 1, tzinfo=UTC)
 CHART = Reference("app", "kube-system")
@@ -154,7 +157,7 @@ def test_every_page_of_the_records_is_requested_without_contents(spec, path):
 @pytest.mark.parametrize(
     ("status", "body", "reason"),
     [
-        (200, build_page(), "no release was found"),
+        (200, build_page(), "Helm has no record of kube-system/app"),
         (403, {}, "the user may not list secrets in kube-system"),
         (406, {}, "the server cannot list secrets without their contents"),
         (500, {"message": "no matching key was found"}, "the API server cannot decrypt secrets"),
@@ -164,7 +167,7 @@ def test_a_release_that_cannot_be_read_is_not_checked(monkeypatch, status, body,
     monkeypatch.setattr(charts, "get_objects", lambda *_: [OLD_JOB])
     ctx = build_context(body, status=status)
     assert not list(charts._check_installations(ctx, [build_chart()]))
-    ctx.leave_out.assert_called_once_with("Helm's result for app", reason)
+    ctx.leave_out.assert_called_once_with(ANY, f"not checked, because {reason}")
 
 
 def build_pod(uid, exit_code=None, minutes=0):
@@ -222,8 +225,22 @@ def test_without_the_release_a_new_job_is_judged_by_its_log(monkeypatch, exit_co
     assert [finding.code for finding in findings] == codes
 
 
+@pytest.mark.parametrize("status", [403, 500])
+def test_a_roll_says_that_it_could_not_read_the_releases(monkeypatch, status):
+    monkeypatch.setattr(roll_charts, "_query_charts", build_query(({"app": build_chart()}, {})))
+    roll = build_context({}, status=status)
+    roll.baseline = {}
+    check = roll_charts.check_charts(roll)
+    if status == 500:
+        with pytest.raises(InconclusiveError, match="HTTP 500"):
+            run_query(MagicMock(), check)
+    else:
+        assert not run_query(MagicMock(), check)
+        assert "were not checked" in roll.warn.call_args.args[0]
+
+
 def test_the_finding_of_a_roll_leads_to_the_job_of_its_chart():
-    finding = _describe_pending(PendingChart(CHART))
+    finding = roll_charts._describe_pending(PendingChart(CHART))
     assert list_subjects(None, finding) == [Subject(Kind.WORKLOAD, str(INSTALLER))]
 
 

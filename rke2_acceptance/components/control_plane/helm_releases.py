@@ -13,7 +13,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, split_into_findings
 from rke2_acceptance.queries.kube.lists import read_pages, request_metadata_list
@@ -100,13 +100,19 @@ class Releases:
     missing: list[Reference] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
 
-    def group_unchecked(self) -> dict[str, list[str]]:
-        """Return the names of the charts whose release was not checked, by the reason."""
-        reasons = self.unreadable | dict.fromkeys(self.missing, "no release was found")
-        groups: dict[str, list[str]] = {}
-        for chart, reason in reasons.items():
-            groups.setdefault(reason, []).append(sanitize(chart.name, _MAX_LABEL_LENGTH))
-        return groups
+    def explain_unchecked(self) -> dict[str, str]:
+        """Return the reason for each portion that was not checked.
+
+        Monitoring compares the portions between runs, so only the reasons name charts.
+        """
+        portions = {}
+        if self.unreadable:
+            reasons = list(dict.fromkeys(self.unreadable.values()))
+            portions["Helm's releases"] = format_first_names(reasons, 3)
+        if self.missing:
+            names = format_first_names([sanitize(str(chart), 200) for chart in self.missing], 3)
+            portions["charts without a release"] = f"Helm has no record of {names}"
+        return portions
 
 
 def request_bundled_releases(cluster: Cluster) -> KubeGet:

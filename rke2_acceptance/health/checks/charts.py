@@ -17,7 +17,8 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
 )
 from rke2_acceptance.health.causes import workload_cause
-from rke2_acceptance.inventory.text import format_age, format_first_names
+from rke2_acceptance.inventory.access import NOT_CHECKED
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding
@@ -67,8 +68,8 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
 def _check_installations(ctx: HealthContext, charts: list[HelmChart]) -> Iterator[Finding]:
     """Yield the charts whose Job is stuck, or whose release has failed whatever its Job says."""
     releases = read_releases(ctx, charts)
-    for reason, names in releases.group_unchecked().items():
-        ctx.leave_out(f"Helm's result for {format_first_names(names, 3)}", reason)
+    for portion, reason in releases.explain_unchecked().items():
+        ctx.leave_out(portion, f"{NOT_CHECKED}{reason}")
     # A release can show a failure even if the Jobs cannot be listed.
     jobs: list[Job] = []
     with suppress(InconclusiveError):

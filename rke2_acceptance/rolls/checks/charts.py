@@ -16,7 +16,7 @@ from rke2_acceptance.components.control_plane.helm_releases import (
     request_bundled_releases,
 )
 from rke2_acceptance.health.causes import workload_cause
-from rke2_acceptance.inventory.text import format_count, format_first_names, sanitize
+from rke2_acceptance.inventory.text import format_count, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Level
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
@@ -83,8 +83,8 @@ def check_charts(roll: RollContext) -> Query[Findings]:
     if not findings:
         if releases.errors:
             raise InconclusiveError(releases.errors[0])
-        for reason, names in releases.group_unchecked().items():
-            roll.warn(f"Helm's result for {format_first_names(names, 3)} was not checked: {reason}")
+        for portion, reason in releases.explain_unchecked().items():
+            roll.warn(f"{portion} were not checked, because {reason}")
     if findings and roll.state.kind is RollKind.REPLACE:
         versions = {name: node.kubelet for name, node in get_nodes(roll).items()}
         if are_servers_mixed(roll, versions):

@@ -10,6 +10,7 @@ REFUSALS = {
     "--plan -m health": "--plan contacts nothing",
     "-m gate_c": "rke2-acceptance init --ssh=my-server",
     "-m health --authorize=Operator": "need an inventory",
+    "-m network --authorize=Operator": "Leave out --authorize",
     f"-m health --inventory={WETOPI}": "choose one",
     "-m health --ssh=-oProxyCommand=id": "expected an SSH alias",
     "--write-inventory=TMP/existing.yaml": "never overwrites",

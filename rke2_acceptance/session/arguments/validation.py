@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import list_gates
+from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.run_kinds import list_selected_kinds, list_shared_options
 from rke2_acceptance.inventory.secret_files import SECRET_FILE_OPTIONS, check_secret_file_option
 from rke2_acceptance.inventory.text import sanitize
@@ -155,8 +156,18 @@ def _check_kubeconfig_options(config: pytest.Config) -> Iterator[str]:
         yield f"{format_option_name(name)} is for SSH, which a run with a kubeconfig does not use"
     if option.plan:
         yield "--plan contacts nothing, so it cannot discover a cluster through a kubeconfig"
-    if invocation.list_command_options(config) or any(map(config.getoption, _INVENTORY_OPTIONS)):
+    if invocation.list_command_options(config):
         yield invocation.format_inventory_required(config)
+    for name in filter(config.getoption, _INVENTORY_OPTIONS):
+        yield _describe_inventory_option(config, name)
+
+
+def _describe_inventory_option(config: pytest.Config, name: str) -> str:
+    """Return the error for an option of gates and drills in a run that has no inventory."""
+    problem = f"Leave out {format_option_name(name)}, which is for gates and drills."
+    if invocation.is_api_only(config):
+        return f"{problem} {invocation.format_inventory_required(config)}"
+    return f"{problem} Those need an inventory, which `{COMMAND_NAME} init` writes."
 
 
 def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
@@ -187,8 +198,10 @@ def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
     )
     shared = list_shared_options(option.markexpr)
     refused = (name for name in _INVENTORY_OPTIONS if format_option_name(name) not in shared)
-    if not has_selection or any(map(config.getoption, refused)):
+    if not has_selection:
         yield invocation.format_inventory_required(config)
+    for name in filter(config.getoption, refused):
+        yield _describe_inventory_option(config, name)
 
 
 def _check_options_complete(config: pytest.Config) -> Iterator[str]:

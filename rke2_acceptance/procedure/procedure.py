@@ -37,6 +37,7 @@ class Criterion:
     kind: CriterionKind = CriterionKind.GATES
     note: str = ""  # A comment on the criterion.
     requires: frozenset[Part] = frozenset()  # Without these, its other gates do not prove it.
+    is_met_by_restore: bool = False  # Whether a gated restore of a snapshot proves it too.
 
 
 def explain_missing_parts(required: frozenset[Part], present: Iterable[Part]) -> str | None:

@@ -17,6 +17,13 @@ if TYPE_CHECKING:
 
 CHECKS_REPORT: Final = "restore-checks.html"
 """The report of the latest step that belongs to no restore, such as a `before` that failed."""
+_PAST_TENSE: Final = {
+    "A restore would remove": "The restore removed",
+    "A restore would revert": "The restore reverted",
+    "A restore would bring back": "The restore brought back",
+    "restore ends": "restore ended",
+    "nothing has changed": "nothing had changed",
+}
 
 
 def get_report_name(restore: LoggedRestore) -> str:
@@ -39,11 +46,27 @@ def format_result(restore: LoggedRestore) -> str:
             return "open, and the reset has begun" if restore.has_reset else "open"
         case "restored":
             return "restored, with findings" if restore.problems else "restored"
+        case "abandoned" if restore.has_reset:
+            return "abandoned after a reset that restored nothing"
         case "abandoned":
             return "abandoned before the reset"
         case "replaced":
             return f"replaced by {restore.replaced_by}"
     return "no longer open, but its end is not in this log"
+
+
+def describe_loss(restore: LoggedRestore) -> list[str]:
+    """Return the loss that `before` has predicted, in the past tense once the reset has begun."""
+    lines = restore.loss
+    for prediction, fact in _PAST_TENSE.items() if restore.has_reset else ():
+        lines = [line.replace(prediction, fact) for line in lines]
+    return lines
+
+
+def format_status_line(restore: LoggedRestore) -> str:
+    """Return the line with which `status` mentions a restore that has ended."""
+    when = format_utc(restore.ended_at or restore.last_seen)
+    return f"{format_title(restore)} of {when}: {format_result(restore)}"
 
 
 def compute_max_downtime(restore: LoggedRestore) -> int | None:

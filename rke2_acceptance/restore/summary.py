@@ -92,6 +92,7 @@ def _summarize_attempt(attempt: Attempt, taken_at: datetime | None) -> AttemptSu
         authorized_by=attempt.authorized_by or None,
         authorized_until=attempt.authorized_until,
         replaces=list(attempt.replaces),
+        keeps_data=attempt.keeps_data,
         statements=[
             *(Statement("accepted", name, text) for name, text in attempt.accepted.items()),
             *(Statement("off", name, text) for name, text in attempt.off.items()),

@@ -44,6 +44,19 @@ def list_open_records(ctx: RestoreContext) -> list[AttemptRecord]:
     return sorted([*holding, *unconfirmed], key=lambda record: record.id in replaced)
 
 
+def find_outcome(attempt_id: str, observation: Observation) -> str:
+    """Return how the servers say that a restore has ended, or "" unless it certainly has."""
+    if any(state.is_held for state in observation.nodes.values()):
+        return ""
+    ended = [entry for entry in observation.history if entry.is_over]
+    own = [entry for entry in ended if entry.record.id == attempt_id]
+    if any("cancelled" in entry.markers for entry in own):
+        return "abandoned"
+    if any(entry.has_reset and "is_over" in entry.markers for entry in own):
+        return "restored"
+    return "ended" if own or any(attempt_id in entry.record.replaces for entry in ended) else ""
+
+
 def adopt_decisions(ctx: RestoreContext, attempt_id: str) -> None:
     """Take what was decided on any workstation, and put this command's statements on top."""
     attempt = ctx.attempt

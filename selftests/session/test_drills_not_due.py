@@ -134,6 +134,14 @@ def test_only_an_attempt_without_a_verdict_reopens_a_drill(started_by, verdict, 
     assert get_status(story, "C.5").counts_as_done, "the earlier PASS is still evidence"
 
 
+def test_a_gated_restore_also_repeats_the_read_only_gates_that_passed():
+    story = LogBuilder().bind().decide("B.1").decide("B.2", "FAIL").decide("B.3").decide("C.6")
+    log = story.add(LineKind.STEP, step="the reset has begun", restore="one").decide("B.3").log
+    statuses = StatusEvaluator(log, log.build_graph())
+    keys = ["B.1", "B.2", "B.3", "B.4", "C.6"]
+    assert list(filter(statuses.needs_repeat_after_restore, keys)) == ["B.1"]
+
+
 def test_after_the_restore_only_read_only_gates_that_passed_are_repeated():
     story = LogBuilder().bind().decide("B.2", "FAIL")
     passed = ["0.2", "0.8", "B.1", "B.3", "C.5", "P1", "F6-1R"]

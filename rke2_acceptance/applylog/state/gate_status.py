@@ -20,6 +20,7 @@ from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.record import GateRecord, LogLine, parse_name_set
 from rke2_acceptance.applylog.restore import RESTORE_ID
 from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.applylog.state.restores import LoggedRestore
 from rke2_acceptance.gates import Gate
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_first_names
@@ -206,8 +207,11 @@ class StatusEvaluator:
         ]
 
     def needs_repeat_after_restore(self, key: str) -> bool:
-        """Return whether a read-only gate passed, and only the restore drill has made it stale."""
+        """Return whether a read-only gate passed, and only a restore has made it stale."""
         record = self._historical.records.get(key)
+        restore_line = self._historical.manual_restore_line
+        if record is None and restore_line and RESTORE_ID in restore_line.fields:
+            record = self._historical.invalidated.get(key)
         if record is None or record.verdict is not Verdict.PASS or key in self._current.records:
             return False
         gate = self._graph.get_gate(key)
@@ -425,6 +429,11 @@ class GateEvidence:
         return self.key.partition("[")[0]
 
     @property
+    def has_failed(self) -> bool:
+        """Return whether the gate's latest verdict is FAIL or UNKNOWN."""
+        return self.record is not None and self.record.verdict in {Verdict.FAIL, Verdict.UNKNOWN}
+
+    @property
     def date_text(self) -> str:
         """Return when the gate ran, or when and by whom it was attested. It is empty if neither."""
         if self.record is None:
@@ -455,6 +464,7 @@ class CriterionResult:
     state: CriterionState
     evidence: tuple[GateEvidence, ...]
     left_out_reason: str = ""
+    is_met_by_restore: bool = False
 
     @property
     def unsatisfied(self) -> tuple[GateEvidence, ...]:
@@ -496,11 +506,33 @@ def compute_done_progress(log: LogState) -> DoneProgress:
         note = f"left out since: {graph.left_out[record.gate]}"
         by_gate.setdefault(record.gate, []).append(GateEvidence(record.key, record, note=note))
     items = tuple(_evaluate_criterion(row, by_gate, graph) for row in graph.procedure.done_criteria)
+    if restore := log.restores.find_restored_snapshot():
+        items = tuple(_count_restore(item, restore) for item in items)
+    # These gates were evidence only for a row that the restore has met in their place.
+    replaced = {gate for item in items if item.is_met_by_restore for gate in item.criterion.gates}
+    replaced -= {proof.gate for item in items for proof in item.evidence}
     unsatisfied = [
-        proof for proofs in by_gate.values() for proof in proofs if not proof.is_satisfied
+        proof
+        for proofs in by_gate.values()
+        for proof in proofs
+        if not proof.is_satisfied and (proof.gate not in replaced or proof.has_failed)
     ]
     unsatisfied += [GateEvidence(record.key, record) for record in log.open_undos]
     return DoneProgress(items, tuple(unsatisfied))
+
+
+def _count_restore(item: CriterionResult, restore: LoggedRestore) -> CriterionResult:
+    """Return the row as met if a gated restore proves it and no gate of it has failed since."""
+    has_failed_since = any(
+        proof.has_failed and proof.record and proof.record.started > restore.last_seen
+        for proof in item.evidence
+    )
+    if item.state is CriterionState.MET or has_failed_since or not item.criterion.is_met_by_restore:
+        return item
+    date = f"{restore.ended_at or restore.last_seen:%Y-%m-%d %H:%M}Z"
+    note = f"proved by the gated restore {to_single_line(restore.attempt.id)} on {date}"
+    criterion = replace(item.criterion, note=note)
+    return CriterionResult(criterion, CriterionState.MET, (), is_met_by_restore=True)
 
 
 def _evaluate_criterion(

@@ -224,7 +224,8 @@ class LogState:
             if parse_declarations(declared) is not None:
                 self._declared = declared
         gates.use_logged_declarations(self.declarations)
-        if line.is_from_roll:
+        # A roll may be the first to learn from the servers that a restore has ended.
+        if line.is_from_roll and OPEN_RESTORE not in line.fields:
             self._add_roll_line(line)
             return
         for check in compact.expand_compact_line(line, self.checks):

@@ -23,16 +23,22 @@ from rke2_acceptance.applylog.restore import (
     COMMANDS,
     HEADLINE,
     OPEN_RESTORE,
+    OUTCOME,
     PROGRESS,
     RESTORE_ID,
     ROWS,
 )
 from rke2_acceptance.applylog.state.history import parse_gate_record
+from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.verdicts import Verdict
 
 Time = Annotated[datetime, msgspec.Meta(tz=True)]
 RestoreState = Literal["open", "restored", "abandoned", "replaced", "ended"]
 _STEP_OF_GATE: Final = re.compile(r"restore\.(\w+)\.[\w-]+")
+_STATES_BY_OUTCOME: Final[dict[str, RestoreState]] = {
+    "restored": "restored",
+    "abandoned": "abandoned",
+}
 _INTERRUPTING_MILESTONES: Final = frozenset({"stopping", "stopped", "reset"})
 
 
@@ -58,6 +64,7 @@ class AttemptSummary(msgspec.Struct):
     authorized_until: Time | None = None
     replaces: list[str] = []
     statements: list[Statement] = []
+    keeps_data: bool = False
 
 
 class NodeProgress(msgspec.Struct):
@@ -243,11 +250,30 @@ class RestoreHistory:
         self.by_run: dict[str, LoggedRestore] = {}
         self.latest: LoggedRestore | None = None
         self._unfinished: dict[str, _StepRun] = {}
+        self._identity: str | None = None
+        self._ids_of_earlier_clusters: set[str] = set()
+
+    def find_restored_snapshot(self) -> LoggedRestore | None:
+        """Return the latest restore that has brought a snapshot back on the present cluster."""
+        restored = [
+            restore
+            for restore in self.by_id.values()
+            if restore.state == "restored" and not restore.attempt.keeps_data
+            if restore.attempt.id not in self._ids_of_earlier_clusters
+        ]
+        return restored[-1] if restored else None
 
     def add_line(self, line: LogLine) -> None:
         """Add the next line of the log. Only its end shows to which restore a run belongs."""
+        if identity := get_line_identity(line):
+            if self._identity not in {None, identity}:
+                self._ids_of_earlier_clusters = set(self.by_id)
+            self._identity = identity
         if line.kind is LineKind.RUN_START:
             self._start_run(line)
+        elif self.latest and (outcome := line.fields.get(OUTCOME)):
+            state = _STATES_BY_OUTCOME.get(str(outcome), "ended")
+            self.latest.end(state, parse_timestamp(line.at))
         elif run := self._unfinished.get(line.run):
             run.lines.append(line)
             if line.kind is LineKind.RUN_END:

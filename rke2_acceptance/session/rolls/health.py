@@ -13,7 +13,7 @@ from rke2_acceptance.health.registry import HOST_CHECKS
 from rke2_acceptance.inventory.finding_catalog import has_policy
 from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
-from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME
 from rke2_acceptance.queries.context import WARNINGS, node_cause
 from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import (
@@ -296,7 +296,8 @@ def _check_no_open_undo(roll: RollContext) -> Findings:
         for undo in roll.list_open_undos()
     ]
     if restore_id := roll.get_open_restore():
-        findings.append(Finding(f"the restore {restore_id} is still open", hint=hint))
+        observed = f"the restore {restore_id} is still open, or its end could not be confirmed"
+        findings.append(Finding(observed, hint=Diagnose(f"{COMMAND_NAME} restore status")))
     locks = DrillLocks(roll.cluster, roll.client, {})
     if not findings and "latch" in locks.list_flags():
         findings.append(locks.describe_latch())

@@ -30,6 +30,7 @@ from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.session import marks
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.screen import RowBuffer, Screen
+from rke2_acceptance.session.restore.ended import find_open_restore
 from rke2_acceptance.session.rolls.custom_checks import CustomChecks
 from rke2_acceptance.session.rolls.network import RollNetworkTest
 from rke2_acceptance.session.rolls.procedure import ROLL, RollPhase
@@ -205,7 +206,7 @@ class RollRunner:
             note=run.add_note,
             add_history=partial(add_health_history, run, roll),
             list_open_undos=lambda: run.ledger.read().open_undos,
-            get_open_restore=lambda: run.ledger.read().open_restore,
+            get_open_restore=partial(find_open_restore, run),
             require_custom_checks=self._custom_checks.require_passing,
             require_working_network=self._network_test.require_passing,
             remove_test_pods=self._network_test.remove_test_pods,

@@ -1,0 +1,33 @@
+"""Asks the servers about the restore that is open in this log, which a colleague may have ended."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.restore import OPEN_RESTORE, OUTCOME
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+
+if TYPE_CHECKING:
+    from rke2_acceptance.session.run_state import RunState
+
+
+def find_open_restore(run: RunState) -> str:
+    """Return the id of the log's open restore, or "" if there is none or it has ended.
+
+    An end that the servers confirm is logged, so that no later run has to ask again.
+    """
+    restore_id = run.ledger.read().open_restore
+    if not restore_id:
+        return ""
+    # Hardly any run gets this far, and these modules are slow to import.
+    from rke2_acceptance.restore.attempt import Attempt
+    from rke2_acceptance.restore.observation import RestoreObserver
+    from rke2_acceptance.restore.takeover import find_outcome
+
+    observer = RestoreObserver(run.cluster, PathLookupClient(run.cluster, run.client))
+    outcome = find_outcome(restore_id, observer.observe(Attempt()))
+    if not outcome:
+        return restore_id
+    run.log_step("the restore has ended", state="done", **{OPEN_RESTORE: "", OUTCOME: outcome})
+    run.add_note(f"the restore {restore_id} was ended from another workstation")
+    return ""

@@ -25,7 +25,8 @@ failed_nodes=
 verified_nodes=
 is_stopped=
 partial_file=
-trap '[ -z "$partial_file" ] || rm -f "$partial_file"' EXIT
+reporter=
+trap 'stop_reporting; [ -z "$partial_file" ] || rm -f "$partial_file"' EXIT
 trap 'echo "Interrupted. The step may still be running on its node." >&2; exit 130' INT
 
 # Text from a node must neither control the terminal nor fill the disk.
@@ -129,11 +130,44 @@ execute() {
     [ "${results[2]}" = 0 ] && mv -f "$partial_file" "$output"
 }
 
+describe_wait() {
+    case ${step%% *} in
+        stop | restart) echo "RKE2 and its processes have stopped" ;;
+        stop-all) echo "RKE2 has stopped, and rke2-killall.sh has ended every pod" ;;
+        refresh*) echo "the platform's containers have ended, and their pods are back" ;;
+        save-snapshot | new-snapshot) echo "the snapshot is saved" ;;
+        save-database | upload | download | receive) echo "the file is copied" ;;
+        stage-release | stage-images | try-images) echo "the old release is fetched and checked" ;;
+        install | reinstall) echo "RKE2 is installed" ;;
+        drain) echo "the pods are evicted" ;;
+        *) echo "the step has ended" ;;
+    esac
+}
+
+# A step's own output is shown only at its end, so a slow one would otherwise look stuck.
+start_reporting() {
+    (
+        seconds=0
+        while sleep 5 >/dev/null 2>&1 && kill -0 $$ 2>/dev/null; do
+            seconds=$((seconds + 5))
+            [ $((seconds % 20)) != 5 ] || echo "    waiting until $(describe_wait): $seconds s"
+        done
+    ) &
+    reporter=$!
+    disown
+}
+
+stop_reporting() {
+    [ -z "$reporter" ] || kill -KILL "$reporter" 2>/dev/null
+    reporter=
+}
+
 try_command() {
     if [ "$sudo" = password ] && command -v ssh >/dev/null; then
         verify_password || return
     fi
     partial_file=${output:+$output.$$.part}
+    start_reporting
     message=$(
         execute 2>&1 | keep_last_lines
         exit "${PIPESTATUS[0]}"
@@ -159,6 +193,7 @@ run_command() {
     echo "[$position/$TOTAL] $node: $step"
     try_command
     local status=$?
+    stop_reporting
     [ -z "$partial_file" ] || rm -f "$partial_file"
     [ -z "$message" ] || printf '%s\n' "$message" | sed 's/^/    /' >&2
     if [ "$status" = 0 ]; then

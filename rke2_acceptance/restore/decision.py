@@ -141,7 +141,7 @@ class _Restore:
         yield build_stop(survivors.check_copy_is_current(self.attempt, self.observation))
         yield self._save_databases()
         yield from self._prepare_stopped_nodes()
-        note = "From here on there is no way back. `restore next` waits for the result."
+        note = "Once it has restored the snapshot, there is no way back. `next` waits for it."
         title = f"Reset etcd to the snapshot on {self.first.name}"
         yield build_action(title, [self.first], "reset", note=note)
 

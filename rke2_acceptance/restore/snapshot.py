@@ -41,7 +41,7 @@ def check_snapshot_restorable(ctx: RestoreContext) -> Iterator[Finding]:
         keep_data.require_copy_is_newest(ctx, token)
         return
     name = ctx.request.snapshot or _get_roll_snapshot(ctx)
-    source = _create_finder(ctx).locate(name, ctx.run.roll_digest)
+    source = create_finder(ctx).locate(name, ctx.run.roll_digest)
     if source is None or source.remote:
         yield _describe_missing_file(ctx, name, source)
         return
@@ -115,14 +115,14 @@ def _describe_missing_file(
         ctx.show("fix", [f"copy it to {source.path}:", command])
         shown = sanitize(posixpath.basename(name), 200)
         return Finding(f"{shown} is on {file.host}, but must have a copy on this workstation")
-    ctx.show("note", _create_finder(ctx).describe_available())
+    ctx.show("note", create_finder(ctx).describe_available())
     return Finding(
         f"{quote_argument(name)} is neither a file on this workstation nor a snapshot on a host",
         hint=Fix("correct --snapshot, or download the file from your backups and give its path"),
     )
 
 
-def _create_finder(ctx: RestoreContext) -> SnapshotFinder:
+def create_finder(ctx: RestoreContext) -> SnapshotFinder:
     """Return the finder for the hosts that take part in the restore."""
     return SnapshotFinder(
         ctx.query(SnapshotFiles),
@@ -152,7 +152,7 @@ def check_copies_match(ctx: RestoreContext) -> Iterator[Finding]:
     assert digest is not None
     name = Path(ctx.attempt.snapshot_file).name
     ctx.facts["sha256"] = {"workstation": digest.stored_sha256}
-    for file in _create_finder(ctx).find_on_hosts(name):
+    for file in create_finder(ctx).find_on_hosts(name):
         ctx.facts["sha256"][file.host] = file.sha256
         if file.sha256 != digest.stored_sha256:
             yield Finding(
@@ -208,6 +208,13 @@ def _list_known_identifiers(ctx: RestoreContext) -> set[str]:
 
 def check_losses_known(ctx: RestoreContext) -> Iterator[Finding]:
     """Show what the restore will lose, or yield an UNKNOWN finding if that cannot be listed."""
+    if ctx.run.settled and ctx.observation.list_marked(ctx.run.taken_over_id, "reset"):
+        # A comparison with the restored API would show only what has happened since the reset.
+        ctx.show(
+            "loss", ["The reset has begun. The first `before` of this restore showed the loss."]
+        )
+        yield Finding("the loss can no longer be listed after the reset", level=Level.UNKNOWN)
+        return
     ctx.show("pods", describe_lost_pods(ctx))
     if ctx.observation.find_api_server(ctx.attempt.uid):
         with suppress(InconclusiveError):

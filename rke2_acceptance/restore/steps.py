@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -13,6 +12,7 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.queries.polling import Deadline
 from rke2_acceptance.restore import conditions, failures, takeover
 from rke2_acceptance.restore.actions import Action, Decision, Done, NodeCommand, Stop, Wait
 from rke2_acceptance.restore.attempt import Attempt
@@ -20,7 +20,8 @@ from rke2_acceptance.restore.decision import choose_next, estimate_action_count
 from rke2_acceptance.restore.rollback_checks import INSTALLER_FILE
 from rke2_acceptance.restore.rolls import end_open_roll
 from rke2_acceptance.restore.summary import record_summary
-from rke2_acceptance.restore.way_back import choose_way_back
+from rke2_acceptance.restore.takeover_commands import show_takeover
+from rke2_acceptance.restore.way_back import choose_way_back, find_failed_reset
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -148,30 +149,8 @@ def require_way_back(ctx: RestoreContext) -> None:
 def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Decision]) -> Decision:
     """Wait for a decision, show its commands and return it. Raise if it permits nothing."""
     decision = choose(ctx.observation)
-    if isinstance(decision, Wait) and ctx.request.may_wait:
-
-        def decide_again() -> Decision:
-            ctx.run.client.drop_repeated_evidence()
-            return choose(takeover.observe_with_decisions(ctx))
-
-        def is_decided(latest: Decision) -> bool:
-            is_slow = any(
-                state.reset_age > _USUAL_RESET_SECONDS for state in ctx.observation.servers
-            )
-            return not isinstance(latest, Wait) or (
-                is_slow and bool(failures.list_reset_causes(ctx))
-            )
-
-        # The decision has its own timeouts, so this one ends only a wait for a command that hangs.
-        with suppress(CheckFailedError):
-            ctx.wait(
-                decide_again,
-                is_decided,
-                within=ctx.limits.cluster_reset + ctx.limits.peer_rejoin,
-                every=ctx.limits.trial_poll,
-                description=decision.condition,
-            )
-        decision = choose(ctx.observation)
+    if ctx.request.may_wait:
+        decision = _wait_for_decision(ctx, choose, decision)
     ctx.facts["servers"] = list(map(conditions.describe_server, ctx.observation.servers))
     record_summary(ctx, decision)
     ctx.show("cause", failures.list_reset_causes(ctx))
@@ -186,6 +165,38 @@ def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Dec
             ctx.require(findings)
         case Action():
             _show_action(ctx, decision)
+    return decision
+
+
+def _wait_for_decision(
+    ctx: RestoreContext, choose: Callable[[Observation], Decision], decision: Decision
+) -> Decision:
+    """Wait for one condition after another, and show each. Return the latest decision."""
+
+    def decide_again() -> Decision:
+        ctx.run.client.drop_repeated_evidence()
+        return choose(takeover.observe_with_decisions(ctx))
+
+    def is_over(condition: str, latest: Decision) -> bool:
+        if not isinstance(latest, Wait) or latest.condition != condition:
+            return True
+        is_slow = any(state.reset_age > _USUAL_RESET_SECONDS for state in ctx.observation.servers)
+        return is_slow and bool(failures.list_reset_causes(ctx))
+
+    # The decision has its own timeouts, so this one ends only a wait for a command that hangs.
+    deadline = Deadline.after(ctx.limits.cluster_reset + ctx.limits.peer_rejoin)
+    condition = ""
+    while isinstance(decision, Wait) and decision.condition != condition and not deadline.expired:
+        condition = decision.condition
+        with suppress(CheckFailedError):
+            ctx.wait(
+                decide_again,
+                partial(is_over, condition),
+                within=deadline.remaining,
+                every=ctx.limits.trial_poll,
+                description=condition,
+            )
+        decision = choose(ctx.observation)
     return decision
 
 
@@ -236,6 +247,9 @@ def _show_options(ctx: RestoreContext, stop: Stop) -> None:
         f"4. {FREEZE_ADVICE.options[-1]}",
     ]
     ctx.show("options", options)
+    if find_failed_reset(ctx.attempt, ctx.observation):
+        note = "The reset has restored nothing, so this brings the old databases back:"
+        ctx.show("next", [note, ctx.run.format_command("abandon")])
 
 
 def check_status(ctx: RestoreContext) -> Iterator[Finding]:
@@ -263,7 +277,7 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
         ctx.conclude(f"Restore {stored.id} is open, and is about to replace {attempt.id}.")
         ctx.show("next", [ctx.run.format_command("next")])
     elif attempt.id:
-        _show_takeover(ctx)
+        show_takeover(ctx)
     elif any(state.drill_markers for state in observation.servers):
         ctx.conclude("A restore drill has not finished. See `rke2-acceptance explain FREEZE`.")
     else:
@@ -276,21 +290,6 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
         yield Finding(f"{name} is declared off, but answers {source}")
     for reason in (*observation.unreachable.values(), *observation.unreachable_agents.values()):
         yield Finding(reason, level=Level.UNKNOWN)
-
-
-def _show_takeover(ctx: RestoreContext) -> None:
-    """Show a restore that was begun on another workstation, and the command that continues it."""
-    attempt = ctx.attempt
-    who = f" ({attempt.began_by})" if attempt.began_by else ""
-    ctx.conclude(f"A colleague{who} has begun the restore {attempt.id}, and it is still open.")
-    options = [
-        "--keep-data" if attempt.keeps_data else f"--snapshot={attempt.snapshot_name or 'FILE'}",
-        f"--server={attempt.server}",
-        *(["--rollback", f"--to={attempt.version}"] if attempt.version else []),
-        "--authorize=NAME",
-    ]
-    command = f"{ctx.run.format_command('before')} {shlex.join(options)}"
-    ctx.show("next", ["to take it over, which repeats no step:", command])
 
 
 def _describe_decision(decision: Decision) -> str:

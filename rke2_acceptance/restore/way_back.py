@@ -1,4 +1,4 @@
-"""Chooses the next action that takes back a restore whose reset has not begun. This is pure."""
+"""Chooses the next action that takes back a restore which has restored nothing. This is pure."""
 
 from __future__ import annotations
 
@@ -57,6 +57,10 @@ def _list_decisions(
         yield build_stop(_check_way_back_exists(attempt, observation))
     if any(state.is_server for state in remaining):
         yield build_stop(baselines.check_no_manual_reset(attempt, observation))
+    if server := find_failed_reset(attempt, observation):
+        yield build_stop(baselines.check_databases_exist(attempt, observation.servers))
+        title = f"Cancel the attempt, whose reset on {server.name} has restored nothing"
+        yield Action(title, (_build_command(server, "discard-reset"),))
     # A reset that was printed earlier can still be run. Nothing is started until it is ruled out.
     uncancelled = [state for state in remaining if "cancelled" not in state.markers]
     deciding = [state for state in uncancelled if state.name == state.record.server]
@@ -97,6 +101,20 @@ def _list_decisions(
             yield from rollback.list_uncordons(attempt, observation)
 
 
+def find_failed_reset(attempt: Attempt, observation: Observation) -> NodeState | None:
+    """Return the server whose reset has ended without a database, if its script can take it back.
+
+    The step `discard-reset` checks all this again, and also reads the reset's log.
+    """
+    for state in observation.list_marked(attempt.id, "reset"):
+        has_ended = not (state.running_reset or state.is_busy)
+        has_new_flag = "reset-flag" in baselines.list_new_reset_signs(attempt, state)
+        has_restored = state.has_database or has_new_flag or "started" in state.markers
+        if has_ended and not has_restored and "can-discard-reset" in state.markers:
+            return state
+    return None
+
+
 def _build_command(state: NodeState, step: str, arguments: tuple[str, ...] = ()) -> NodeCommand:
     """Return a step of the node's own latest attempt, which may be a replaced one."""
     return NodeCommand(state.name, step, arguments, attempt_id=state.record.id)
@@ -130,7 +148,8 @@ def _check_way_back_exists(attempt: Attempt, observation: Observation) -> Iterat
         for attempt_id in (attempt.id, *attempt.replaces)
         for reason in _list_possible_resets(attempt_id, attempt, observation)
     ]
-    if attempt.has_reset:
+    is_discarded = observation.list_marked(attempt.id, "discarded-reset")
+    if attempt.has_reset and not (is_discarded or find_failed_reset(attempt, observation)):
         reasons.append(("the reset has begun", ""))
     if attempt.follows_manual_reset:
         reasons.append(("etcd was reset by hand before this attempt", ""))
@@ -158,7 +177,8 @@ def _list_possible_resets(
     )
     if is_replaced and (not entries or (has_old_script and "stopped" in markers)):
         yield f"this attempt has taken over from {attempt_id}", ""
-    if any(entry.has_reset for entry in entries.values()):
+    failed = None if is_replaced else find_failed_reset(attempt, observation)
+    if any(entries[name].has_reset for name in entries.keys() - {failed and failed.name}):
         yield f"the reset{f' of {attempt_id}' if is_replaced else ''} has begun", ""
     for server in {entry.record.server for entry in entries.values()} - entries.keys():
         is_reset_due = "set-aside" in markers and "cancelled" not in markers

@@ -13,11 +13,14 @@ from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.chain import ChainVerifier
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state import checkpoint
+from rke2_acceptance.applylog.state.gate_status import compute_done_progress
 from rke2_acceptance.applylog.state.log_state import LogExcerpt, LogState
 from rke2_acceptance.cli import restore as restore_command
+from rke2_acceptance.components.backup.losses import Losses
 from rke2_acceptance.monitoring.restore import add_restore
 from rke2_acceptance.monitoring.result import build_result
 from rke2_acceptance.report import restore_summary
+from rke2_acceptance.report.console import format_status_lines
 from rke2_acceptance.report.layout import format_cards
 from rke2_acceptance.report.pages import render
 from rke2_acceptance.report.restore import build_restore_cards
@@ -25,7 +28,8 @@ from rke2_acceptance.restore.actions import Action, NodeCommand
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.state import AttemptRecord, HistoryEntry, NodeState, Observation
 from rke2_acceptance.restore.summary import record_summary
-from selftests.applylog.log_builder import AT, LogBuilder, build_record
+from rke2_acceptance.session.restore.waits import announce_waits
+from selftests.applylog.log_builder import AT, IDENTITY, OTHER_IDENTITY, LogBuilder, build_record
 from selftests.health.harness import load_example
 from selftests.session.suite import suite
 
@@ -232,6 +236,76 @@ def test_a_restore_of_release_0_4_is_continued(tmp_path):
     runs.finish()
     assert (runs.downtime, runs.restore.loss) == (130, ["a Secret"])
     assert runs.restore.attempt.began_by == "Ada"
+
+
+def test_the_loss_is_a_prediction_only_until_the_reset():
+    runs = RestoreLog()
+    losses = Losses(created={"pods": ["a"]}, changed={"secrets": ["b"]}, deleted={"jobs": ["c"]})
+    runs.before(loss=" ".join(losses.describe()))
+    assert "A restore would remove pods" in restore_summary.describe_loss(runs.restore)[0]
+    runs.reset()
+    [text] = restore_summary.describe_loss(runs.restore)
+    assert "The restore removed pods" in text
+    assert "would" not in text
+
+
+def test_status_names_a_finished_restore(runs):
+    runs.reset()
+    runs.finish()
+    [line] = [line for line in format_status_lines(runs.log, AT) if "first" in line.split()]
+    assert line.startswith("Restore first of ")
+    assert line.endswith(": restored")
+
+
+def test_a_roll_can_log_the_end_that_the_servers_have_confirmed(runs):
+    runs.add(LineKind.STEP, step="the restore is open", open_restore="first")
+    runs.add(LineKind.STEP, procedure="maintenance", open_restore="", restore_outcome="restored")
+    assert not runs.log.open_restore
+    assert runs.restore.state == "restored"
+
+
+def get_restore_row(runs):
+    items = compute_done_progress(runs.log).items
+    return next(item for item in items if item.criterion.is_met_by_restore)
+
+
+def test_a_finished_restore_meets_the_definition_of_done_on_its_own_cluster(runs):
+    runs.bind().reset()
+    assert get_restore_row(runs).state != "met"
+    runs.finish()
+    assert get_restore_row(runs).state == "met"
+    assert "the gated restore first" in get_restore_row(runs).criterion.note
+    assert "F6-3" not in {proof.gate for proof in compute_done_progress(runs.log).unsatisfied}
+    runs.bind(OTHER_IDENTITY)
+    assert get_restore_row(runs).state != "met"
+
+
+def test_keeping_the_data_does_not_test_a_snapshot(runs):
+    runs.attempt.database_indexes = {SERVER.name: 7}
+    runs.reset()
+    runs.finish()
+    assert runs.restore.state == "restored"
+    assert get_restore_row(runs).state != "met"
+
+
+def test_a_later_failure_of_the_drill_outweighs_the_restore(runs):
+    runs.bind().reset()
+    runs.finish()
+    record = replace(build_record("F6-3", "FAIL"), started=AT + timedelta(days=1))
+    runs.add(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+    assert get_restore_row(runs).state == "unmet"
+
+
+def test_a_wait_says_once_what_it_is_for():
+    notices = []
+    wait = announce_waits(
+        lambda observe, until, **_: any(until(observe()) for _ in "123"), notices.append
+    )
+    limits = {"within": 600, "every": 5, "description": "DNS works"}
+    wait(tuple, lambda findings: not findings, **limits)
+    assert not notices
+    wait(lambda: ("coredns is down",), lambda findings: not findings, **limits)
+    assert notices == ["waiting up to 600 s until DNS works", "  so far: coredns is down"]
 
 
 def test_text_from_a_host_is_neither_markup_nor_a_path(runs, tmp_path):

@@ -117,6 +117,20 @@ def test_a_failure_leaves_out_only_the_commands_of_its_node(workstation):
     assert workstation.read_lines(f"{ONE}.input") == []
 
 
+def test_a_slow_step_says_what_it_waits_for(workstation):
+    # Only the first pause ends, and the step ends once the second one has begun.
+    (workstation.home / "sleep").write_text(
+        '#!/bin/sh\nmkdir "$HOME/slept" || { echo >"$HOME/reported"; exit 1; }\n'
+    )
+    (workstation.home / "sleep").chmod(0o700)
+    os.mkfifo(workstation.home / "reported")
+    (workstation.home / "node.sh").write_text('cat "$HOME/reported" >/dev/null')
+    result = workstation.run(build_action("stop"))
+    assert "waiting until RKE2 and its processes have stopped: 5 s" in result.stdout
+    assert result.returncode == 0
+    assert "Killed" not in result.stderr
+
+
 def test_an_action_can_stop_at_the_first_failure(workstation):
     (workstation.home / f"{ONE}.errors").touch()
     workstation.run(build_action("stop", nodes=(ONE, TWO), stops_at_failure=True))

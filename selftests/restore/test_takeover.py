@@ -1,14 +1,20 @@
 """Any operator can continue or end a restore, and nobody is led to a second reset."""
 
+import shlex
 from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.restore.scripts import STATE_DIR
+from rke2_acceptance.restore.takeover import find_outcome
+from rke2_acceptance.session.restore.ended import find_open_restore
 from selftests.project.tree import ROOT
-from selftests.restore.harness import AGENT, FIRST, SECOND, THIRD, WITHOUT_API
+from selftests.restore.harness import AGENT, FIRST, SECOND, THIRD, WITHOUT_API, LabClient
 
 pytestmark = pytest.mark.thorough
 MANUAL = (ROOT / "docs/recovery.md").read_text("utf-8")
@@ -26,9 +32,10 @@ def test_a_late_takeover_finishes_the_restore_and_a_repetition_needs_the_lead(la
     status = lab.step("status")
     assert not status.failures
     assert f"(operator) has begun the restore {attempt_id}" in status.headline
-    assert f"--snapshot=snapshot --server={FIRST}" in status.text
+    assert f"--snapshot={lab.snapshot} --server={FIRST}" in status.text
     assert "no way back" in lab.step("abandon").failures["action"]
-    assert lab.begin() == attempt_id
+    assert "restore would" not in lab.before().text
+    assert lab.workspace.load().id == attempt_id
     assert lab.step("next").headline == "No action is left."
     lab.world.hosts[THIRD].link = LinkState.UP
     assert "declared off, but answers" in lab.step("status").failures["nodes"]
@@ -47,6 +54,47 @@ def test_a_late_takeover_finishes_the_restore_and_a_repetition_needs_the_lead(la
     lab.begin(**again)
     lab.finish()
     assert "has restored this snapshot already" in lab.before(**again).failures["attempt"]
+
+
+def test_status_prints_the_whole_takeover(lab):
+    attempt_id = lab.begin()
+    lab.obey(lab.advance(until="stop"))
+    lab.snapshot.unlink()
+    lab.hand_over()
+    _, *downloads, before, last = (
+        line for label, line in lab.step("status").rows if label == "next"
+    )
+    assert [lab.try_command(line)[0] for line in downloads] == [0, 0]
+    options = dict(word.split("=") for word in shlex.split(before)[2:])
+    token_file = Path(options["--token-file"])
+    assert lab.begin(snapshot=options["--snapshot"], token_file=token_file) == attempt_id
+    assert last == "restore next"
+
+
+@pytest.mark.parametrize("outcome", ["restored", "abandoned"])
+def test_another_command_learns_from_the_servers_that_a_colleague_has_ended_it(lab, outcome):
+    def find_in_first_log():
+        run = SimpleNamespace(cluster=lab.cluster, client=LabClient(lab), ledger=ledger)
+        run.add_note = str
+        run.log_step = lambda step, **fields: ledger.append(LineKind.STEP, step=step, **fields)
+        return find_open_restore(run)
+
+    attempt_id = lab.begin()
+    ledger = lab.ledger
+    assert find_in_first_log() == attempt_id
+    lab.obey(lab.step("next"))
+    lab.hand_over()
+    if outcome == "restored":
+        lab.begin()
+        lab.advance()
+    assert find_in_first_log() == attempt_id
+    if outcome == "restored":
+        lab.finish()
+    else:
+        lab.advance(step="abandon")
+    assert find_outcome(attempt_id, lab.step("status").observation) == outcome
+    assert not find_in_first_log()
+    assert not ledger.read().open_restore
 
 
 def test_a_decision_that_a_colleague_records_during_a_wait_is_kept(lab, monkeypatch):

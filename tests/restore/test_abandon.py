@@ -16,8 +16,8 @@ pytestmark = pytest.mark.restore_abandon
 gate = STEPS["abandon"].gate
 
 
-@gate("action", stop="Start, stop and move nothing by hand.")
+@gate("action", stop="Start, stop and move nothing unless this card tells you to.")
 def test_action(restore: RestoreContext) -> None:
-    """No reset has begun, so the nodes can go back to how they were."""
+    """Nothing has been restored, so the nodes can go back to how they were."""
     steps.require_way_back(restore)
     restore.record_observed(sentences.describe_nodes(restore), sentences.describe_etcd(restore))

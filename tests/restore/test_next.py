@@ -16,7 +16,7 @@ pytestmark = pytest.mark.restore_next
 gate = STEPS["next"].gate
 
 
-@gate("action", stop="Start, stop and move nothing by hand.")
+@gate("action", stop="Start, stop and move nothing unless this card tells you to.")
 def test_action(restore: RestoreContext) -> None:
     """The state of the nodes permits the next action."""
     steps.require_next_action(restore)

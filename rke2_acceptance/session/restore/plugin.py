@@ -36,6 +36,7 @@ from rke2_acceptance.session.restore.target import (
     store_draft,
     write_inventory,
 )
+from rke2_acceptance.session.restore.waits import announce_waits
 from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, RUN, SELECTED_ITEMS
 
 if TYPE_CHECKING:
@@ -188,6 +189,7 @@ def restore(restore_run: RestoreRun, run: Run, wait: Wait) -> RestoreContext:
     assert run.current is not None
     client = PathLookupClient(run.cluster, run.client)
     now = datetime.now(UTC)
+    wait = announce_waits(wait, run.live.print_notice)
     return RestoreContext(
         run.cluster, client, run.current.gate.id, now, run.current.facts, restore_run, wait=wait
     )

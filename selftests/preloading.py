@@ -44,7 +44,7 @@ def _cache_syntax_trees():
     sources = import_module("rke2_acceptance.gates.sources")
     parse_file = sources._parse_file
     walk_statements = sources._walk_statements
-    trees = {path: parse_file(path) for path in sources._list_python_files(sources.TESTS_DIR)}
+    trees = {path: parse_file(path) for path in sources.list_python_files(sources.TESTS_DIR)}
     sources._parse_file = lambda path: trees.get(path) or parse_file(path)
     sources._walk_statements = cache(lambda scope: tuple(walk_statements(scope)))
     sources._list_assignments = cache(sources._list_assignments)

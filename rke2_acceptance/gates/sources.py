@@ -52,12 +52,12 @@ def format_location(path: Path, line: int | None = None) -> str:
 
 def read_declarations(cluster: Cluster | None) -> Declarations:
     """Return what `tests/` and the inventory's directories declare, or raise `DeclarationError`."""
-    files = _list_python_files(TESTS_DIR)
+    files = list_python_files(TESTS_DIR)
     for directory in list_gate_directories(cluster):
         if SUITE_DIR.is_relative_to(directory):
             problem = "`gates` lists this directory, which contains the suite; list a subdirectory"
             raise DeclarationError(str(directory), problem)
-        if not (found := _list_python_files(directory)):
+        if not (found := list_python_files(directory)):
             problem = "`gates` lists this directory, but it has no Python file; restore its files"
             raise DeclarationError(str(directory), problem)
         files += found
@@ -84,7 +84,7 @@ def read_declarations(cluster: Cluster | None) -> Declarations:
     return Declarations(tuple(phases), tuple(declared), claims)
 
 
-def _list_python_files(directory: Path) -> list[Path]:
+def list_python_files(directory: Path) -> list[Path]:
     """Return the Python files below a directory, sorted by path, except for hidden ones."""
 
     def refuse(error: OSError) -> NoReturn:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.gates import code
-from rke2_acceptance.gates.sources import _list_python_files, format_location, list_gate_directories
+from rke2_acceptance.gates.sources import format_location, list_gate_directories, list_python_files
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.session.marks import get_gate
@@ -81,7 +81,7 @@ def _find_root(item: pytest.Item) -> Path:
 
 def _list_helpers(root: Path) -> list[Path]:
     """Return the helper modules and the `conftest.py` files below a directory."""
-    return [path for path in _list_python_files(root) if not path.name.startswith("test_")]
+    return [path for path in list_python_files(root) if not path.name.startswith("test_")]
 
 
 def _parse_file(path: Path) -> ast.Module:

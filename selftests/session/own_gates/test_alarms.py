@@ -1,5 +1,8 @@
 """A user's drill that has started and has not passed keeps its alarm, and blocks other drills."""
 
+from importlib import import_module
+from unittest.mock import Mock
+
 import msgspec
 import pytest
 
@@ -9,9 +12,12 @@ from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.drills.step import format_id_for_unit, format_step_unit_name
 from rke2_acceptance.drills.units import build_transient_unit_request
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.procedure.declarations import Declarations, GateDeclaration, PhaseDeclaration
-from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS, LOCKING, RUNNING_TEST
+from rke2_acceptance.queries.milestones import BEGIN, INSPECTED_AFTERWARDS, LOCKING, RUNNING_TEST
 from rke2_acceptance.report.advice import get_next_step
+from rke2_acceptance.session.arguments.invocation import FIXTURES_PACKAGE
+from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.outcomes import NotRunError
 from selftests.applylog.log_builder import IDENTITY, NODES, LogBuilder, build_record
 from selftests.drills.refusals.harness import Hosts, runbook_cluster
@@ -117,6 +123,54 @@ def test_a_failed_undo_of_run_drill_blocks_drills_without_a_latch_on_the_host(st
     manager = build_manager_with_log(story.decide("shop.1.undo", "FAIL"))
     with pytest.raises(NotRunError, match=r"BLOCKED: the drill shop\.1 has started"):
         manager.require_no_latch("shop.2")
+
+
+@pytest.fixture
+def recover(story, monkeypatch):
+    """Return a function that starts a later run on a healthy cluster, and returns that run."""
+    monkeypatch.setattr(unfinished_drills, "find_running_drills", Mock(return_value=[]))
+    monkeypatch.setattr(unfinished_drills, "may_be_running", Mock(return_value=False))
+    inspect_cluster = Mock(return_value=([], []))
+    monkeypatch.setattr(unfinished_drills, "inspect_cluster_after_drill", inspect_cluster)
+    monkeypatch.setattr(unfinished_drills, "undo_worker_drill", Mock(return_value=[]))
+
+    def start_later_run():
+        run = Mock(cluster=runbook_cluster(), notes=[])
+        run.ledger.read.return_value = story.log
+        unfinished_drills.recover_unfinished_drills(run)
+        return run
+
+    return start_later_run
+
+
+def start_with_run_drill(story, host):
+    for step in (LOCKING, BEGIN, "stop the shop"):
+        story.add(LineKind.STEP, gate="shop.1", step=step, state="sending", host=host)
+    return story
+
+
+@pytest.mark.parametrize("is_plain", [True, False], ids=["plain", "failed undo"])
+def test_a_later_run_does_not_declare_the_drill_undone(story, recover, is_plain):
+    if is_plain:
+        start(story)
+    else:
+        start_with_run_drill(story, "rke-cp01").decide("shop.1.undo", "FAIL")
+    run = recover()
+    run.log_step.assert_not_called()
+    assert run.notes == ["check yourself what shop.1 may have left; its test is at test_a.py:2"]
+
+
+def test_a_killed_drill_on_an_agent_keeps_its_own_undo_timer(story, recover):
+    start_with_run_drill(story, runbook_cluster().workers[0].name)
+    recover().log_step.assert_called_once()
+    unfinished_drills.undo_worker_drill.assert_not_called()
+
+
+def test_a_test_that_is_not_a_drill_gets_no_drill_context():
+    run = Mock()
+    run.is_in_drill.return_value = False
+    with pytest.raises(InconclusiveError, match="only a drill may take"):
+        import_module(f"{FIXTURES_PACKAGE}.drills").drill_context.__wrapped__(run)
 
 
 def test_the_digest_of_a_failure_is_kept_until_the_gate_passes(story):

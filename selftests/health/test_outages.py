@@ -6,7 +6,7 @@ import pytest
 
 from selftests.discovery.test_api_down import run_checks
 from selftests.health.cluster_changes import WORKER, api_answers, condition, controller, put
-from selftests.health.harness import fault, reply
+from selftests.health.harness import delete, fault, reply
 from selftests.health.node_changes import SERVER, configure, metrics
 from selftests.health.test_shared_causes import find_problems
 
@@ -47,9 +47,45 @@ def test_one_dead_server_is_one_problem(lab, outage, code):
 def test_lost_quorum_is_one_problem_that_does_not_blame_the_survivor(lab, outage):
     (problem,) = find_problems(lab, CHECKS, *outage("rke-cp02"), *outage("rke-cp03"))
     assert problem.main.code == "H10.quorum"
-    assert "--cluster-reset` without a snapshot" in " ".join(problem.main.fix)
+    advice = " ".join(problem.main.fix)
+    assert advice.index("brought back") < advice.index("--keep-data") < advice.index("a snapshot")
     assert "rke-cp02, rke-cp03" in problem.main.headline
     assert "rke-cp01" not in problem.main.headline
+
+
+def remove_member(node):
+    return [fault("etcd-member-missing", node=node), fault("etcd-member-down", node=node)]
+
+
+def test_servers_that_a_reset_has_removed_are_told_how_to_rejoin(lab):
+    changes = [*remove_member("rke-cp02"), *remove_member("rke-cp03")]
+    problems = find_problems(lab, ["H8", "H10"], *changes)
+    assert [problem.main.id for problem in problems] == [
+        "H10.member rke-cp02",
+        "H10.member rke-cp03",
+    ]
+    steps = problems[0].main.fix
+    assert "`server: https://10.72.0.21:9345`" in steps[0]
+    assert [step.split()[3:5] for step in steps[1:]] == [
+        ["systemctl", "stop"],
+        ["mv", "-T"],
+        ["systemctl", "start"],
+    ]
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [fault("etcd-member-down", node=SERVER)],
+        [*remove_member(SERVER), reply(SERVER, "test -d .*/member/wal", rc=1)],
+        [*remove_member(SERVER), delete("Node", name=SERVER)],
+    ],
+    ids=["still a member", "no database", "unknown to the running cluster"],
+)
+def test_no_other_server_is_told_to_set_its_database_aside(lab, changes):
+    findings = lab.run("H10", *changes).findings
+    assert "H10.stopped" in {finding.code for finding in findings}
+    assert not any("mv -T" in step for finding in findings for step in finding.fix)
 
 
 def test_servers_that_only_refuse_ssh_have_not_lost_quorum(lab):

@@ -2,7 +2,8 @@
 
 They skip commands, repeat those of any earlier step in any order, ask for the way back without
 taking it, reboot hosts, take over from each other, and reset etcd by hand. Commands also fail on
-single nodes. The invariants are read from the lab, not from the suite.
+single nodes. The invariants are read from the lab, not from the suite. A restore that keeps a
+survivor's data must also never produce a cluster that lacks the last write.
 """
 
 import os
@@ -13,6 +14,7 @@ import pytest
 
 from rke2_acceptance.lab.components.nodes import power
 from selftests.restore.harness import FIRST, SECOND, SERVER_DIR, THIRD, WITHOUT_API
+from selftests.restore.test_keep_data import advance_database, write
 
 SEEDS = range(int(os.environ.get("RESTORE_SEEDS", "4")))
 
@@ -36,6 +38,8 @@ class CarelessOperators:
         self.old_cluster = lab.world.etcd[0]
         self.old_databases = list_databases(lab.world)
         self.attempt = lab.workspace.load()
+        self.keeps_data = self.attempt.keeps_data
+        self.source = {"snapshot": "", "keeps_data": True} if self.keeps_data else {}
         self.replacements = 0
         self.manual_resets = 0
 
@@ -47,6 +51,8 @@ class CarelessOperators:
         for cluster in world.etcd:
             namespace = world.get_cluster_store(cluster).get("Namespace", "", "kube-system")
             assert namespace["metadata"]["uid"] == self.attempt.uid, "an empty cluster"
+            last_write = world.get_cluster_store(cluster).get("Lease", "kube-system", "last-write")
+            assert last_write or not self.keeps_data, "the survivor's data was lost"
         assert self.old_databases <= list_databases(world), "a database was lost"
         resets = len(world.etcd) - 1
         assert resets <= 1 + self.replacements, "a second reset without --replace"
@@ -87,7 +93,7 @@ class CarelessOperators:
         """Change the workstation. The colleague knows only the snapshot, and accepts nothing."""
         attempt_id = self.lab.workspace.load().id
         self.lab.hand_over(self.generator.choice(["first", "second"]))
-        assert self.lab.begin(server=self.server) == attempt_id
+        assert self.lab.begin(server=self.server, **self.source) == attempt_id
 
     def reset_by_hand(self):
         snapshot = f"{SERVER_DIR}/restore-{self.attempt.id}/snapshot"
@@ -104,9 +110,15 @@ class CarelessOperators:
             return
         replaced = re.search(r'--replace="([\w-]+):', stop.text)
         assert replaced, f"no way out: {stop.text}"
-        self.lab.begin(
-            server=self.server, accepted=WITHOUT_API, replaced={replaced[1]: "as advised"}
-        )
+        options = {"accepted": WITHOUT_API, "replaced": {replaced[1]: "as advised"}}
+        server = "" if self.keeps_data else self.server
+        result = self.lab.before(server=server, **options, **self.source)
+        if self.keeps_data and "replace --keep-data with --snapshot=FILE" in result.text:
+            # A reset that has failed has left no database in place, but the copy is still here.
+            self.source = {"snapshot": self.attempt.snapshot_file}
+            result = self.lab.before(server=self.server, **options, **self.source)
+        assert not result.failures, result.text
+        self.server = self.lab.workspace.load().server
         self.replacements += 1
 
 
@@ -119,7 +131,31 @@ def test_no_order_of_printed_commands_endangers_the_cluster(lab, seed):
     server = generator.choice(servers)
     lab.hand_over("first")
     lab.begin(server=server, accepted=WITHOUT_API)
-    operators = CarelessOperators(lab, generator, server)
+    follow_carelessly(lab, seed, CarelessOperators(lab, generator, server))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", SEEDS[::3])
+def test_no_order_of_printed_commands_endangers_a_survivors_data(lab, seed):
+    generator = random.Random(seed)
+    other, survivor, lost = generator.sample([FIRST, SECOND, THIRD], 3)
+    lab.on(other, "rke2-killall.sh")
+    lab.pass_time()
+    write(lab, "last-write")
+    # For some seeds, a second database survives, which lacks that write.
+    lab.destroy_data(*([lost] if seed % 5 in {0, 1} else [lost, other]))
+    lab.hand_over("first")
+    lab.begin(snapshot="", server="", keeps_data=True, accepted=WITHOUT_API)
+    assert lab.workspace.load().server == survivor
+    follow_carelessly(lab, seed, CarelessOperators(lab, generator, survivor))
+
+
+def is_first_stop(result, operators):
+    return "Stop RKE2" in result.headline and not operators.replacements
+
+
+def follow_carelessly(lab, seed, operators):
+    generator = operators.generator
     for _ in range(120):
         result = lab.step("next")
         is_recorded = result.observation.list_marked(lab.workspace.load().id, "record")
@@ -128,9 +164,12 @@ def test_no_order_of_printed_commands_endangers_the_cluster(lab, seed):
         elif seed % 4 == 3 and "Reset etcd" in result.headline and not operators.replacements:
             # Both the reset and its cancellation are now among the printed commands.
             result.commands += lab.step("abandon").commands
-            lab.begin(server=server)
+            lab.begin(server=operators.server, **operators.source)
         elif seed % 4 == 2 and "Reset etcd" in result.headline and not operators.manual_resets:
             operators.reset_by_hand()
+        elif operators.keeps_data and seed % 4 == 0 and is_first_stop(result, operators):
+            # The member applies more of its log between the copy and its stop.
+            advance_database(lab, operators.server)
         elif is_recorded and generator.random() < 0.2:
             operators.take_over()
         commands = result.commands or [line for label, line in result.rows if label == "retry"][1:]

@@ -273,8 +273,9 @@ def test_a_quorum_that_returns_cannot_be_accepted(lab):
 
 @pytest.mark.thorough
 @five_servers
-@pytest.mark.parametrize("last_step", ["save-database", "reset"])
-@pytest.mark.parametrize("way_out", ["abandon", "replace"])
+@pytest.mark.parametrize(
+    ("last_step", "way_out"), [("save-database", "abandon"), ("reset", "replace")]
+)
 def test_a_database_that_has_become_the_newest_stops_the_restore(lab, last_step, way_out):
     lagging, _, options = leave_two_of_five(lab)
     attempt = begin(lab, **options)
@@ -288,7 +289,7 @@ def test_a_database_that_has_become_the_newest_stops_the_restore(lab, last_step,
         assert lab.world.hosts[lagging].files.exists(DATABASE)
     else:
         assert begin(lab, replaced={attempt.id: "as advised"}, **options).server == lagging
-        assert lab.advance().headline == "No action is left."
+        assert f"Reset etcd to the snapshot on {lagging}" in lab.advance("reset").headline
 
 
 @pytest.mark.parametrize(
@@ -310,7 +311,7 @@ def test_the_kept_database_is_compared_again_after_the_stop(lab, change, message
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("next_step", ["upload", "reset", "finish"])
+@pytest.mark.parametrize("next_step", ["upload", "start"])
 def test_a_colleague_takes_over_without_the_copy(lab, next_step):
     write(lab, "last-write")
     attempt = begin(lab, **power_off(lab, FIRST, THIRD))

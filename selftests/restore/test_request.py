@@ -40,6 +40,9 @@ def test_the_options_of_abandon_and_of_an_air_gap():
         ("next", {"off": ["server-2: why"], "authorize": None}, "needs the name"),
         ("next", {"artifacts": "old"}, "belongs to restore before"),
         ("before", {"snapshot": ""}, "is empty"),
+        ("before", {"keep_data": True, "snapshot": "nightly"}, "cannot be combined"),
+        ("before", {"keep_data": True, "rollback": True}, "cannot be combined"),
+        ("before", {"keep_data": True, "server": "agent-1"}, "does not run etcd"),
         ("before", {"artifacts": "old"}, "needs --rollback"),
         ("before", {"installer": "install.sh"}, "need --rollback"),
         ("before", {"rollback": True, "to": "latest"}, "expected a version"),
@@ -58,6 +61,7 @@ def test_the_server_is_that_of_the_login_unless_another_is_named():
     assert not parse("before", discovered, server="agent-1").server
     assert not parse("before", discovered, destroyed=["server-2: burnt"]).server
     assert not parse("before").server
+    assert not parse("before", discovered, keep_data=True).server
 
 
 def test_an_inventory_that_may_be_in_use_is_not_overwritten(tmp_path):

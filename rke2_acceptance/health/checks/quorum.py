@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus, EtcdStatus
 from rke2_acceptance.health import causes
+from rke2_acceptance.health.checks.removed_members import describe_removed_servers
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -28,10 +29,10 @@ _DO_NOT_RESET: Final = (
     "Do not remove a member or reset the cluster while the others can be brought back."
 )
 _RESTORE: Final = "If no server has intact data, see `rke2-acceptance restore --help`."
-_RESET_OR_RESTORE: Final = (
-    "If a majority is lost for good and is powered off, `rke2 server --cluster-reset` without a "
-    "snapshot keeps a survivor's data, whereas a restore loses the writes since its snapshot. "
-    f"Read docs/recovery.md first. {_RESTORE}"
+_KEEP_DATA_OR_RESTORE: Final = (
+    "If a majority is lost for good, power it off and run `rke2-acceptance restore before`. It "
+    "prints the command with --keep-data, which keeps a survivor's data. Restore a snapshot only "
+    "if no server has intact data, because that loses the writes since it was taken."
 )
 
 
@@ -47,9 +48,16 @@ def check_quorum(ctx: HealthContext) -> Iterator[Finding]:
             outages += _check_process(ctx, node)
         except InconclusiveError:
             yield from _check_through_peers(ctx, node)
-    has_too_few = len(servers) - len(outages) <= len(servers) // 2
+    stopped = [outage.where for outage in outages if outage.code == "H10.stopped"]
+    has_leader = any(member.has_leader for member in members)
+    removed = describe_removed_servers(ctx, stopped) if has_leader else []
+    yield from removed
+    # A server without a member has no vote that could be missing.
+    outages = [outage for outage in outages if all(outage.where != item.where for item in removed)]
+    voters = len(servers) - len(removed)
+    has_too_few = voters - len(outages) <= voters // 2
     # Hosts that cannot be queried prove nothing by themselves, but survivors without a leader do.
-    has_no_leader = bool(members) and not any(member.has_leader for member in members)
+    has_no_leader = bool(members) and not has_leader
     if (has_too_few or has_no_leader) and not _is_api_writing(ctx):
         yield from outages
         yield _describe_lost_quorum(ctx, survivors, outages)
@@ -92,7 +100,7 @@ def check_local_etcd(ctx: HealthContext, server: Node) -> Iterator[Finding]:
             fix=(
                 "Start the other etcd servers, and check that they reach each other on port 2380.",
                 _DO_NOT_RESET,
-                _RESET_OR_RESTORE,
+                _KEEP_DATA_OR_RESTORE,
             ),
             cause=causes.ETCD_QUORUM_CAUSE,
         )
@@ -172,7 +180,7 @@ def _describe_lost_quorum(
         expected=f"expected at least {quorum} of {len(servers)} members",
         details=details,
         diagnose=diagnose or [_format_peer_errors(survivors[0])],
-        fix=(f"{fix} {_DO_NOT_RESET}", _RESET_OR_RESTORE if is_majority_missing else _RESTORE),
+        fix=(f"{fix} {_DO_NOT_RESET}", _KEEP_DATA_OR_RESTORE if is_majority_missing else _RESTORE),
         cause=causes.ETCD_QUORUM_CAUSE,
         suspects=silent,
         # With one server, whatever has stopped it is the whole explanation.

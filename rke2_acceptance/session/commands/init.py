@@ -77,7 +77,7 @@ def _write_draft(config: pytest.Config, path: Path) -> None:
             *draft.describe(path),
             "Make sure that these are your nodes, and that none is missing.",
             f"To find out why the API is down, run: {COMMAND_NAME} health {target}",
-            f"To restore a snapshot, run: {COMMAND_NAME} restore before {target}",
+            f"To restore the cluster, run: {COMMAND_NAME} restore before {target}",
         ]
     finally:
         live.clear()

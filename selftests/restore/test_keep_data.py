@@ -6,11 +6,15 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from rke2_acceptance.components.backup.member_database import DatabasePosition, RecordedMember
 from rke2_acceptance.lab.api.objects import format_micro_timestamp
 from rke2_acceptance.lab.components.etcd import membership
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.components.restore.snapshots import build_snapshot
 from rke2_acceptance.lab.model.host import LinkState
+from rke2_acceptance.restore.attempt import Attempt
+from rke2_acceptance.restore.state import Observation
+from rke2_acceptance.restore.survivors import UNREADABLE_INDEX, check_copy_is_current
 from selftests.restore.harness import FIRST, SECOND, SERVER_DIR, THIRD, WITHOUT_API
 
 DATABASE = f"{SERVER_DIR}/db/etcd/member/snap/db"
@@ -308,6 +312,38 @@ def test_the_kept_database_is_compared_again_after_the_stop(lab, change, message
     assert message in result.text
     assert not result.commands
     assert "No restore is open" in lab.advance(step="abandon").headline
+
+
+def build_position(index, *names):
+    members = tuple(RecordedMember(id=1, name=name) for name in names or ["kept"])
+    return DatabasePosition(index, members, meta=None)
+
+
+@pytest.mark.parametrize(
+    ("seen_before", "position", "message"),
+    [
+        (5, build_position(10), ""),
+        (5, build_position(11), "is newer than the copy"),
+        (None, build_position(11), "is newer than the copy"),
+        (11, build_position(11), ""),
+        (11, build_position(12), "is newer than the copy"),
+        (None, build_position(3, "stranger"), "another etcd cluster"),
+        (99, build_position(99, "stranger"), ""),
+        (5, None, "cannot be read"),
+        (UNREADABLE_INDEX, None, ""),
+    ],
+)
+def test_another_stopped_database_must_be_older_or_as_it_was(seen_before, position, message):
+    indexes = {FIRST: 10} | ({SECOND: seen_before} if seen_before else {})
+    observation = Observation(
+        datetime.now(UTC),
+        {},
+        positions={FIRST: build_position(10)} | ({SECOND: position} if position else {}),
+        unreadable_databases={} if position else {SECOND: "it is corrupt"},
+    )
+    attempt = Attempt(server=FIRST, database_indexes=indexes)
+    findings = list(check_copy_is_current(attempt, observation))
+    assert [message in finding for finding in findings] == ([True] if message else [])
 
 
 @pytest.mark.thorough

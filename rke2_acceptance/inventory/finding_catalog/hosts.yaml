@@ -216,7 +216,8 @@ H8.member:
     about the cluster or its leader.
   repair: >-
     Check that member's log, its disk and its connection to the others on TCP 2380. Restart no other
-    server until it has caught up.
+    server until it has caught up. A removed member never does, and `rke2-acceptance health H10`
+    shows how its server joins again.
 
 H8.alarm:
   policy: [never-accepted]
@@ -300,8 +301,8 @@ H10.quorum:
   limit: More than half of the members must run.
   repair: >-
     Start the stopped members again. Do not remove a member or reset the cluster. If a majority is
-    lost for good and is powered off, `rke2 server --cluster-reset` without a snapshot keeps a
-    survivor's data. If no server has intact data, see `rke2-acceptance restore --help`.
+    lost for good, power it off and run `rke2-acceptance restore before`, which offers --keep-data
+    to keep a survivor's data. Restore a snapshot only if no server has intact data.
 
 H10.member:
   policy: [caused-by-restart]
@@ -310,8 +311,9 @@ H10.member:
     learner or left over.
   limit: Each etcd node must have exactly one.
   repair: >-
-    Bring back the member's server, or let a learner catch up. Remove a member only if its server is
-    gone for good, after a snapshot and while the others are healthy.
+    Bring back the member's server, or let a learner catch up. A server whose member was removed has
+    to join again, without its old database and with a `server` that names a member. Remove a member
+    only if its server is gone for good, after a snapshot and while the others are healthy.
 
 H10.alarm:
   policy: [never-accepted]

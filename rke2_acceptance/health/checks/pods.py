@@ -12,15 +12,17 @@ from rke2_acceptance.health.boots import Boots, record_boots, was_restarted_by_r
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.resources import measure_growth_since_boot
 from rke2_acceptance.health.sandboxes import check_sandboxes, find_blocking_events
-from rke2_acceptance.inventory.text import format_age, format_count
+from rke2_acceptance.inventory.text import format_age, format_count, format_first_names
 from rke2_acceptance.queries.context import Measurement, node_cause
-from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.kube.lists import get_nodes, get_pods
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, get_pods
+from rke2_acceptance.queries.kube.nodes import NodeLease
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Mapping
+    from datetime import datetime
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -31,6 +33,10 @@ if TYPE_CHECKING:
 _ALL_RESTARTS: Final = "restarts:*"
 # The kubelet resets its back-off once a container has run for this long.
 _BACK_OFF_RESET: Final = timedelta(minutes=10)
+# A kubelet writes a pod's first status within seconds, before it mounts or pulls anything. This is
+# not `limits.transition`, which rolls and restores set to zero.
+_FIRST_STATUS_TIME: Final = timedelta(minutes=2)
+_MAX_NAMED_PODS: Final = 3
 _STATIC_POD_REPAIR: Final = (
     "Correct the error in its log. RKE2's static pods take their flags from the node's "
     "config.yaml. A lost leader election means that etcd or the API server is slow."
@@ -100,6 +106,9 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("pods", len(pods)))
     ctx.record(Measurement("unhealthy_pods", len(problems), maximum=0))
     yield from check_sandboxes(ctx)
+    ignored = _find_ignored_pods(ctx)
+    for name, waiting in ignored.items():
+        yield _describe_ignoring_kubelet(ctx, name, waiting)
     events = find_blocking_events(ctx)
     for pod, (code, message) in problems:
         details = [_describe_container(container) for container in pod.containers]
@@ -108,7 +117,62 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
         fields: dict[str, Any] = {"details": tuple(filter(None, (pod.reason, *details)))}
         if outside := find_outside_causes(pod, nodes, ctx.skipped):
             fields |= {"symptom_of": outside, "namespace": ""}
+        elif pod.node in ignored and pod.started is None:
+            fields["symptom_of"] = (f"H17.ignored {pod.node}",)
         yield _build_finding(code, pod, f"pod {pod.name} {message}", **fields)
+
+
+def _find_ignored_pods(ctx: HealthContext) -> dict[str, list[PodSummary]]:
+    """Return, for each Ready node, the pods for which its kubelet has never written a status."""
+    nodes = get_nodes(ctx)
+    ignored: dict[str, list[PodSummary]] = {}
+    for pod in get_pods(ctx):
+        is_untouched = pod.phase == "Pending" and not (pod.started or pod.containers)
+        # A kubelet creates the mirror of a static pod itself.
+        if not is_untouched or pod.deletion_due or pod.owner == "Node" or pod.node not in nodes:
+            continue
+        ready = nodes[pod.node].status.find("Ready", "True")
+        if ready is None:
+            continue
+        overdue_at = max(pod.since, ready.changed_at) + _FIRST_STATUS_TIME
+        if overdue_at < ctx.now and _has_renewed_lease_since(ctx, pod.node, overdue_at):
+            ignored.setdefault(pod.node, []).append(pod)
+    return ignored
+
+
+def _has_renewed_lease_since(ctx: HealthContext, node: str, moment: datetime) -> bool:
+    """Return whether the kubelet was alive after that moment, by the cluster's own clocks."""
+    return any(
+        lease.metadata.name == node and lease.spec.renew_time and lease.spec.renew_time > moment
+        for lease in get_objects(ctx, NodeLease)
+    )
+
+
+def _describe_ignoring_kubelet(ctx: HealthContext, name: str, pods: list[PodSummary]) -> Finding:
+    """Return the finding for a Ready node whose kubelet does not notice its new pods."""
+    node = get_nodes(ctx)[name]
+    is_server = node.has_role("control-plane") or node.has_role("etcd")
+    unit = "rke2-server" if is_server else "rke2-agent"
+    oldest = min(pods, key=lambda pod: pod.since)
+    age = format_age((ctx.now - oldest.since).total_seconds())
+    names = format_first_names(sorted(map(str, pods)), _MAX_NAMED_PODS)
+    precaution = "While all other servers are healthy, restart" if is_server else "Restart"
+    return Finding(
+        f"{name} is Ready, but its kubelet ignores the pods that are bound to it",
+        code="H17.ignored",
+        where=name,
+        urgency=Urgency.NODE_DOWN,
+        details=(
+            f"It has written no status for {names}. The oldest has waited for {age}.",
+            "Its watch can stall after a restore of etcd, or after an old server has come back.",
+        ),
+        diagnose=(oldest.kubectl("describe", "pod"),),
+        fix=(
+            f"{precaution} RKE2 there, and then its kube-proxy and CNI, which may be stale too.",
+            f"on {name}: sudo systemctl restart {unit}",
+        ),
+        symptom_of=(node_cause(name), causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE),
+    )
 
 
 def _describe_container(container: ContainerStatus) -> str:

@@ -144,6 +144,15 @@ H17.not-ready:
     Provide what the pod's events say it is waiting for: a node with room, its image, a volume, a
     network or a passing readiness probe.
 
+H17.ignored:
+  policy: [settles, caused-by-restart]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
+  meaning: >-
+    A node is Ready, but its kubelet has written no status for a pod that is bound to it. Its watch
+    can stall after a restore of etcd, or after a server has come back with old data.
+  limit: It fails once the kubelet has renewed its Lease for two minutes since the pod was bound.
+  repair: Restart RKE2 on the node, and then its kube-proxy and CNI, which may be stale too.
+
 H17.terminating:
   policy: [caused-by-restart, caused-by-broken-cni, ended-by-chart-upgrade, workload]
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]

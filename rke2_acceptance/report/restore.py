@@ -33,7 +33,8 @@ def build_restore_cards(records: Sequence[GateRecord], log: LogState) -> list[Ca
     ]
     if not failed:
         return [_build_permission_card(records)]
-    cards = [_build_problem_card(record, get_last_target_options(log)) for record in failed]
+    options = get_last_target_options(log)
+    cards = [_build_problem_card(record, options, is_alone=len(failed) == 1) for record in failed]
     # Whoever is asked to accept or authorize something must see what would be lost.
     _add_rows(cards[-1].rows, (record for record in records if record not in failed))
     return cards
@@ -59,7 +60,9 @@ def _build_permission_card(records: Sequence[GateRecord]) -> Card:
     return Card(CardStatus.ALL_PASSED, "", headline, rows, selection=step, is_unabridged=True)
 
 
-def _build_problem_card(record: GateRecord, target_options: Sequence[str]) -> Card:
+def _build_problem_card(
+    record: GateRecord, target_options: Sequence[str], *, is_alone: bool
+) -> Card:
     """Return the card of a gate that is FAIL or UNKNOWN."""
     headline, found = summarize_findings([record])
     rows = {label: list(filter(None, lines)) for label, lines in found.items() if any(lines)}
@@ -68,7 +71,9 @@ def _build_problem_card(record: GateRecord, target_options: Sequence[str]) -> Ca
     status = CardStatus.UNKNOWN
     if record.verdict is Verdict.FAIL:
         status, prefix = _MILD_FAILURES.get(record.gate, (CardStatus.STOP, ""))
-        headline = prefix + headline
+        if is_alone:
+            # Beside an incomplete restore, no card may say that the cluster is restored.
+            headline = prefix + headline
         rows["means"] = [to_single_line(record.stop or "")]
     _add_rows(rows, [record])
     is_unabridged = status is not CardStatus.FAIL

@@ -18,24 +18,25 @@ from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.host.tcp import Ports, TcpResult
+from rke2_acceptance.queries.kube.lists import get_pods
 from rke2_acceptance.queries.kube.objects import parse_response
 from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.restore import conditions, scripts, takeover
-from rke2_acceptance.restore.rejoin import list_stale_nodes
+from rke2_acceptance.restore import conditions, restarts, scripts, takeover
 from rke2_acceptance.restore.summary import record_summary
 from rke2_acceptance.rolls.checks.skips import leave_out_nodes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.kube.pods import PodSummary
     from rke2_acceptance.queries.prefetch import BatchClient
     from rke2_acceptance.restore.context import RestoreContext
 
-# These are the health checks of nodes, pods, volumes, controllers and DNS.
-_WORKLOAD_CHECKS: Final = ("H16", "H17", "H20", "H30", "H31")
+# These are the health checks of nodes, pods, the leaders' Leases, volumes, controllers and DNS.
+_WORKLOAD_CHECKS: Final = ("H16", "H17", "H18", "H20", "H30", "H31")
 _KUBELET_PORT: Final = 10250
 _PROBE_SECONDS: Final = 3.0
 _RUN_NEXT: Final = "`rke2-acceptance restore next` prints what is left to do"
@@ -190,9 +191,14 @@ def _check_nothing_stale(ctx: RestoreContext) -> Iterator[Finding]:
     for name in observation.unreachable_agents:
         hint = f"once it answers, {_RUN_NEXT}\n{conditions.format_off_hint(name)}"
         yield Finding("is unreachable, and may not have been restarted", where=name, hint=hint)
-    for state in list_stale_nodes(attempt, observation):
-        observed = "the containers of its platform have not been restarted since the reset"
+    for state in restarts.list_stale_agents(attempt, observation):
+        observed = f"has not been restarted {restarts.AFTER_RETURN}"
         yield Finding(observed, where=state.name, hint=_RUN_NEXT)
+    since = restarts.AFTER_RETURN if attempt.restart_round else "since the reset"
+    for state in restarts.list_stale_platforms(attempt, observation):
+        observed = f"the containers of its platform have not been restarted {since}"
+        yield Finding(observed, where=state.name, hint=_RUN_NEXT)
+    yield from restarts.check_restarted_by_hand(attempt, observation)
     kubelets = {
         f"{scripts.get_node_address(node)}/{_KUBELET_PORT}": node.name
         for node in ctx.cluster.workers
@@ -217,18 +223,10 @@ def complete_attempt(ctx: RestoreContext) -> None:
     record_summary(ctx)
     ctx.conclude(f"The cluster is restored{f' on {attempt.version}' if attempt.version else ''}.")
     notes = ["Copy the new snapshot off the servers."]
-    if not attempt.version:
+    if attempt.restart_round or not attempt.version:
         notes.append("Restart operators, CSI controllers and GitOps, whose caches may be stale.")
-        stale = [
-            state.name
-            for state in ctx.observation.list_unmarked(attempt.id, "refreshed", "no-containers")
-            if not (state.is_server and state.has_old_script)
-        ]
-        if stale:
-            names = format_first_names(stale, 8)
-            notes.append(
-                f"Also restart the pods of kube-proxy, the CNI, DNS and ingress on {names}."
-            )
+        notes += _list_remaining_restarts(ctx)
+    notes.append("Run `rke2-acceptance network`, which tries a new pod and Service on every node.")
     if ctx.observation.list_marked(attempt.id, "token-set"):
         notes.append(
             f"Put the snapshot's token into your settings, and remove {scripts.TOKEN_DROP_IN}."
@@ -237,6 +235,22 @@ def complete_attempt(ctx: RestoreContext) -> None:
         notes.append("A Plan stays held until you remove its label plan.upgrade.cattle.io/NAME.")
     ctx.show("note", notes)
     ctx.show("kept", conditions.list_preserved_data(attempt, ctx.observation))
+
+
+def _list_remaining_restarts(ctx: RestoreContext) -> Iterator[str]:
+    """Yield a note for the restarts that the restore has left to the operator."""
+    states = ctx.observation.nodes.values()
+    missed = [state for state in states if restarts.has_missed_round(ctx.attempt, state)]
+    if agents := [state.name for state in missed if not state.is_server]:
+        yield f"Unless you have done so, restart rke2-agent on {format_first_names(agents, 8)}."
+    never_restarted = [
+        state
+        for state in ctx.observation.list_unmarked(ctx.attempt.id, "refreshed", "no-containers")
+        if not (state.has_old_script and (state.is_server or ctx.attempt.version))
+    ]
+    if stale := sorted({state.name for state in (*missed, *never_restarted)}):
+        names = format_first_names(stale, 8)
+        yield f"Also restart the pods of kube-proxy, the CNI, DNS and ingress on {names}."
 
 
 def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
@@ -254,4 +268,40 @@ def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
             if finding.level is not Level.WARN and finding.where not in ctx.attempt.destroyed
             # The restore itself restarts containers, and no wait would lower their counts.
             if finding.code != "H17.restarts"
+        )
+    if ctx.attempt.off:
+        pods = get_pods(HealthContext.without_history(cluster, ctx.client, "H17"))
+        yield from check_stranded_pods(pods, ctx.attempt.off)
+
+
+def check_stranded_pods(pods: Sequence[PodSummary], off: Collection[str]) -> Iterator[Finding]:
+    """Yield a finding for each workload with pods on nodes that are off.
+
+    Their status is the snapshot's, so they may look Ready. It is a failure if a workload of
+    kube-system has no other pod that is Ready, and otherwise a warning.
+    """
+    served = {pod.workload for pod in pods if pod.ready and pod.node not in off}
+    stranded: dict[str, list[PodSummary]] = {}
+    for pod in pods:
+        if pod.node in off and not pod.finished and pod.owner not in {"DaemonSet", "Node"}:
+            stranded.setdefault(pod.workload, []).append(pod)
+    for workload, members in stranded.items():
+        first = members[0]
+        is_down = workload not in served and not first.runs_to_completion
+        names = format_first_names([f"{pod.name} on {pod.node}" for pod in members], 3)
+        observed = f"has pods that are stranded on nodes that are off: {names}"
+        steps = [
+            pod.kubectl("delete", "pod", "--wait=false")
+            for pod in members[:3]
+            if pod.owner == "ReplicaSet" and not pod.deletion_due
+        ]
+        if steps:
+            steps.insert(0, "to have them replaced now, instead of after a few minutes:")
+        elif first.owner != "ReplicaSet":
+            steps = ["bring the node back, or declare it destroyed so that its Node is deleted"]
+        yield Finding(
+            f"{observed}, and no other pod is Ready" if is_down else observed,
+            where=workload,
+            level=Level.FAIL if is_down and first.namespace == "kube-system" else Level.WARN,
+            hint=Fix("\n".join(steps)),
         )

@@ -22,6 +22,7 @@ _ATTEMPT_FILE: Final = "attempt.json"
 _SHARED_FIELDS: Final = (
     *("revision", "began_by", "snapshot_name", "nodes", "uid", "off", "destroyed", "accepted"),
     *("baselines", "follows_manual_reset", "outdated_hashes", "plans", "removed_nodes"),
+    *("returned", "restart_round"),
     *("step_number", "step_title", "had_quorum", "is_over", "database_indexes"),
 )
 
@@ -62,6 +63,8 @@ class Attempt(msgspec.Struct, kw_only=True):
             server's database. The snapshot is the database of `server` at that index.
         had_quorum: Whether any API server was ready when the attempt began.
         follows_manual_reset: Whether etcd was reset by hand during a restore that this replaces.
+        returned: The servers that may be serving their old data, as last seen since the reset.
+        restart_round: How often such a server has appeared. See `restarts.py`.
         step_number: How many different actions `next` has printed. `step_title` is the last one's.
         revision: Counts the changes to the fields that the servers keep too.
         is_checked: Whether the latest `before` has passed.
@@ -104,6 +107,8 @@ class Attempt(msgspec.Struct, kw_only=True):
     database_indexes: dict[str, int] = {}
     had_quorum: bool = False
     follows_manual_reset: bool = False
+    returned: tuple[str, ...] = ()
+    restart_round: int = 0
     step_number: int = 0
     step_title: str = ""
     revision: int = 0

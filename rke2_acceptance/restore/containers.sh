@@ -69,14 +69,41 @@ end_control_plane() { end_static_pods 10 "$CONTROL_PLANE" && end_static_pods 30 
 select_platform_containers() {
     grep -E " container [^/]+/(rke2-)?($PLATFORM_PODS)-" | grep -v /cilium-envoy-
 }
-# The argument is a file with the containers that were ended. A pod that is not in the snapshot
-# loses its sandbox instead of coming back.
-are_pods_back() {
-    CONTAINERS=$(list_containers) &&
-        MISSING_PODS=$(for POD in $(cut -d " " -f 3 "$1" | sort -u); do
-            if echo "$CONTAINERS" | grep -q " sandbox $POD\$"; then
-                COUNT=$(echo "$CONTAINERS" | grep -c " container $POD\$")
-                [ "$COUNT" -ge "$(grep -c " $POD\$" "$1")" ] || echo "$POD"
-            fi
-        done) && [ -z "$MISSING_PODS" ]
+# Reads lines that end in `NAMESPACE/POD`, and prints their parts of the platform, such as coredns.
+list_parts() { sed -n -E "s,^.*/(rke2-)?($PLATFORM_PODS)-.*,\\2,p" | sort -u; }
+# Prints `NAMESPACE/POD READY ID...` for each pod of this node. An agent has no other credentials.
+list_pod_statuses() {
+    TEMPLATE='{range .items[*]}{.metadata.namespace}/{.metadata.name}'
+    TEMPLATE=$TEMPLATE' {.status.conditions[?(@.type=="Ready")].status}'
+    TEMPLATE=$TEMPLATE' {.status.containerStatuses[*].containerID}'
+    TEMPLATE=$TEMPLATE' {.status.initContainerStatuses[*].containerID}{"\n"}{end}'
+    "$DATA_DIR/bin/kubectl" --kubeconfig "$DATA_DIR/agent/kubelet.kubeconfig" --request-timeout=10s \
+        get pods -A --field-selector "spec.nodeName=$NODE" -o "jsonpath=$TEMPLATE"
+}
+# The arguments are a pod and the lines of the containers that were ended. The API can still have
+# the status from the snapshot, so Ready counts only together with the IDs of the new containers.
+is_pod_ready() {
+    NEW_IDS=$(echo "$CONTAINERS" | grep " container $1\$" | cut -d " " -f 1)
+    [ "$(echo "$NEW_IDS" | grep -c .)" -ge "$(echo "$2" | grep -c " $1\$")" ] &&
+        ! echo "$2" | grep -qE "^($(echo $NEW_IDS | tr " " "|")) " &&
+        # A static pod runs even if the API has no mirror of it.
+        if POD_STATUS=$(echo "$POD_STATUSES" | grep "^$1 "); then
+            [ -z "$(for NEW_ID in $NEW_IDS; do
+                echo "$POD_STATUS" | grep -q "^[^ ]* True .*://$NEW_ID" || echo "$NEW_ID"
+            done)" ]
+        fi
+}
+# The argument has the lines of the containers that were ended. This sets UNREADY_PODS. A pod that
+# is not in the snapshot loses its sandbox instead of coming back.
+are_pods_ready() {
+    UNREADY_PODS=$(echo "$1" | cut -d " " -f 3 | sort -u)
+    if CONTAINERS=$(list_containers); then
+        UNREADY_PODS=$(for POD in $UNREADY_PODS; do
+            if echo "$CONTAINERS" | grep -q " sandbox $POD\$"; then echo "$POD"; fi
+        done)
+        if [ "$UNREADY_PODS" ] && POD_STATUSES=$(list_pod_statuses); then
+            UNREADY_PODS=$(for POD in $UNREADY_PODS; do is_pod_ready "$POD" "$1" || echo "$POD"; done)
+        fi
+    fi
+    [ -z "$UNREADY_PODS" ]
 }

@@ -66,8 +66,8 @@ def estimate_action_count(attempt: Attempt, observation: Observation) -> int:
     if attempt.version:
         # It also stages, drains and installs, and it stops and starts the agents.
         return count + 3 + 2 * bool(agents)
-    # The platform's containers are restarted after the agents, and after the other servers.
-    return count + min(agents, 2) + 1 + bool(agents and peers)
+    # One agent is restarted, then the others, and at the end the platform's containers.
+    return count + min(agents, 2) + 1
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,8 @@ _RISK_BY_STEP: Final = {
     "save-snapshot": "unsaved {node}",
     "save-database": "unsaved {node}",
     "refresh": "stale-caches {node}",
+    "expire-refresh": "stale-caches {node}",
+    "restart-again": "stale-caches {node}",
     "drain": "undrained",
     "uncordon": "unrecovered",
 }

@@ -143,6 +143,7 @@ record_attempt() {
         mark reset-signs "$(list_reset_signs)"
         [ "$ROLE" = agent ] || printf "%s\n" "$SHARED" | write_file "$HERE/shared.json" || exit
         mark procedure 2
+        mark round "$ROUND"
         mark record "$RECORD"
     fi
 }
@@ -395,7 +396,37 @@ step_restart() {
     mark started "$(date +%s)"
     start_unit
 }
+# A server that comes back with its old database begins a new round of restarts. The first argument
+# of the next three functions is the number of that round.
+require_round_due() {
+    require_started
+    [ "$(cat "$HERE/round")" -lt "$1" ] || refuse "this step has been done already"
+}
+step_expire_refresh() {
+    require_round_due "$1"
+    rm -f "$HERE/refreshed" "$HERE/no-containers" "$HERE/stale-containers" || exit
+    mark_parts postponed ""
+    mark round "$1"
+}
+# The second argument is as for `restart`.
+step_restart_again() {
+    [ "$ROLE" = agent ] || refuse "this node is not an agent"
+    require_round_due "$1"
+    is_port_open "$2" || refuse "the registration address $2 does not answer"
+    systemctl stop "$UNIT" && rm -f "$HERE/restarted" || exit
+    mark started "$(date +%s)"
+    start_unit && step_expire_refresh "$1"
+}
+# The arguments are a prefix and lines that end in pods. Only their parts keep such a marker.
+mark_parts() {
+    PARTS=$(echo "$2" | list_parts)
+    for PART in $PARTS; do has "$1-$PART" || mark "$1-$PART"; done
+    for PART in $(ls "$HERE" | sed -n "s/^$1-//p"); do
+        echo "$PARTS" | grep -qxF "$PART" || rm -f "$HERE/$1-$PART"
+    done
+}
 # Revisions have gone back, so a watch from before the reset can stall without any error.
+# The arguments are the parts to leave out, because they are not Ready on another node.
 step_refresh() {
     require_started
     require_first_time refreshed
@@ -405,11 +436,18 @@ step_refresh() {
             refuse "runc lists no container of the platform"
         mark stale-containers "$(echo "$CONTAINERS" | select_platform_containers)"
     fi
-    end_containers 30 $(cut -d " " -f 1 "$HERE/stale-containers") ||
+    LEFT_OUT="/(rke2-)?($(echo none "$@" | tr " " "|"))-"
+    POSTPONED=$(grep -E "$LEFT_OUT" "$HERE/stale-containers")
+    DUE=$(grep -vE "$LEFT_OUT" "$HERE/stale-containers")
+    mark_parts postponed "$POSTPONED"
+    mark_parts unready "$DUE"
+    end_containers 30 $(echo "$DUE" | cut -d " " -f 1) ||
         refuse "a container of the platform has survived SIGKILL"
-    retry 120 are_pods_back "$HERE/stale-containers" ||
-        refuse "these pods have not come back: $(echo $MISSING_PODS)"
-    mark refreshed
+    # Only the last try shows its errors, which are the same for as long as the API is down.
+    retry 180 are_pods_ready "$DUE" 2>/dev/null || are_pods_ready "$DUE"
+    mark_parts unready "$UNREADY_PODS"
+    [ -z "$UNREADY_PODS" ] || refuse "these pods are not Ready after 180 s: $(echo $UNREADY_PODS)"
+    [ "$POSTPONED" ] || mark refreshed
 }
 
 step_hold_plan() {
@@ -456,7 +494,7 @@ step_undo() {
     has_database || [ -z "$HAS_ETCD" ] || [ "$1" = joins ] ||
         refuse "this server has no database and would found an empty cluster"
     remove_staged_files
-    remove_staged_images
+    remove_placed_images
     remove_guard || exit
     ! has was-running || start_unit || exit
     mark closed
@@ -475,7 +513,7 @@ fi
 [ "$HOLDS_LOCK" ] || exec env HOLDS_LOCK=1 flock -o -w 60 -E 77 "$STATE_DIR/lock" sh "$SCRIPT" "$@"
 shift
 "$FUNCTION" "$@" || exit
-if echo "$STEP" | grep -qxE "reset|start|start-again|restart"; then
+if echo "$STEP" | grep -qxE "reset|start|start-again|restart|restart-again"; then
     echo "$NODE: $STEP has begun, and \`restore next\` waits for its result" >&2
 else
     echo "$NODE: $STEP done" >&2

@@ -42,7 +42,7 @@ from rke2_acceptance.queries.results import (
     require_executed,
     require_success,
 )
-from rke2_acceptance.restore import scripts
+from rke2_acceptance.restore import restarts, scripts
 from rke2_acceptance.restore.parsing import OBJECT_NAME, parse_node_state
 from rke2_acceptance.restore.settings import get_probe_target
 from rke2_acceptance.restore.state import (
@@ -94,6 +94,7 @@ class RestoreObserver(Observer):
             return replace(observation, reset=(yield from self._read_reset(first)))
         if server := observation.find_api_server(attempt.uid):
             waiting = observation.list_unmarked(attempt.id, "started")
+            waiting += restarts.list_stale_agents(attempt, observation)
             objects, registration = yield (
                 or_unknown(self._read_objects(server, attempt, observation)),
                 {

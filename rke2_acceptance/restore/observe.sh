@@ -15,7 +15,8 @@ if [ "$ID" ]; then
 fi
 RESETS=$(systemctl list-units --plain --no-legend "rke2-reset-*") || exit
 echo "$RESETS" | grep -vE " (failed|exited) " | grep . | cut -d " " -f 1 | label running-reset
-for NAME in record version-before saved uploaded reset reset-status started restarted shared.json; do
+for NAME in record version-before saved uploaded reset reset-status started restarted round \
+    shared.json; do
     [ ! -e "$STATE_DIR/$ID/$NAME" ] || label "$NAME" <"$STATE_DIR/$ID/$NAME"
 done
 

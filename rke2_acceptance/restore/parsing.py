@@ -84,6 +84,7 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
         running_reset=get_text("running-reset"),
         reset_age=now - get_number("reset", now),
         reset_status=get_number("reset-status") if lines["reset-status"] else None,
+        restart_round=get_number("round") if lines["round"] else None,
         started_at=get_number("started"),
         start_age=min(now - last_start, get_number("uptime", now)),
         members=_parse_members(cluster, "".join(lines["members"])),

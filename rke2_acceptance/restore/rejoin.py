@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
-from rke2_acceptance.restore import conditions, scripts, settings
+from rke2_acceptance.restore import conditions, restarts, scripts, settings
 from rke2_acceptance.restore.actions import (
     Action,
     Decision,
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 # An agent usually starts within seconds. The other servers wait this long for one that does not.
 _AGENT_START_SECONDS: Final = 90
+# The platform's restart waits this long for a server that is joining.
+_SERVER_JOIN_SECONDS: Final = 90
 
 
 def stop_without_restored_database(first: NodeState) -> Stop | None:
@@ -40,17 +42,6 @@ def stop_without_restored_database(first: NodeState) -> Stop | None:
     if first.has_database:
         return None
     return Stop((Finding("the restored database is gone", where=first.name),), has_failed=True)
-
-
-def list_stale_nodes(attempt: Attempt, observation: Observation) -> list[NodeState]:
-    """Return the started nodes whose platform containers have run since before the reset."""
-    return [
-        state
-        for state in observation.list_marked(attempt.id, "started")
-        if state.markers.isdisjoint({"no-containers", "refreshed"})
-        and not state.has_old_script
-        and not attempt.accepts("stale-caches", state.name)
-    ]
 
 
 @dataclass(frozen=True)
@@ -115,7 +106,6 @@ class Rejoin:
         starting = [state for state in started_agents if state.unit_state != "active"]
         hold_plans = self._hold_plans(server)
         readmit = self._readmit(server)
-        refresh = self._refresh_platform()
 
         yield self._unless_failed(hold_plans)
         yield from map(self._unless_failed, self._start_again(started_agents))
@@ -126,17 +116,24 @@ class Rejoin:
             and not state.is_unit_stopped
         )
         yield self._start_agents(agents, may_redirect=not peers, may_retry=False)
-        if started_agents and not self.list_marked("refreshed"):
-            yield self._unless_failed(refresh)
-        yield from map(self._start_peer, peers)
+        yield self._restart_agents_again(may_retry=False)
+        # The pods on a waiting server are evicted after a few minutes, so the platform comes later.
+        for start in map(self._start_peer, peers):
+            yield self._unless_failed(start)
+            yield from self._restart_platform_early()
+            yield start
         yield self._unless_failed(readmit)
-        yield self._unless_failed(refresh)
+        yield from map(self._unless_failed, self._restart_platform())
 
-        yield from (hold_plans, readmit, refresh)
+        yield from (hold_plans, readmit)
+        yield from self._restart_platform()
         yield from self._start_again(started_agents)
+        yield self._restart_agents_again(may_retry=True)
         yield from map(self._wait_until_joined, starting)
         yield self._start_agents(agents, may_redirect=True, may_retry=True)
         yield build_stop(finding for state in agents for finding in self._check_agent(state))
+        yield build_stop(restarts.check_nothing_postponed(self.attempt, self.observation))
+        yield build_stop(restarts.check_restarted_by_hand(self.attempt, self.observation))
         yield self._finish(server)
 
     def _unless_failed(self, decision: Decision | None) -> Action | None:
@@ -157,8 +154,36 @@ class Rejoin:
         if first.is_unit_stopped:
             yield stop_without_restored_database(first)
         servers = [state for state in self.started if state.is_server]
+        if any(map(self._is_join_troubled, servers)):
+            yield from self._restart_platform_early()
         yield from self._start_again(servers)
         yield from map(self._wait_until_joined, servers)
+        yield self._wait_for_equal_members()
+
+    def _is_join_troubled(self, server: NodeState) -> bool:
+        """Return whether another server's join has failed, or is taking long."""
+        if server.name == self.first.name:
+            return False
+        if server.is_unit_stopped:
+            return True
+        decision = self._wait_until_joined(server)
+        is_slow = isinstance(decision, Wait) and server.start_age > _SERVER_JOIN_SECONDS
+        # While one server joins, the earlier ones can be without a quorum.
+        is_latest = all(
+            server.start_age <= other.start_age for other in self.started if other.is_server
+        )
+        return isinstance(decision, Stop) or (is_slow and is_latest)
+
+    def _wait_for_equal_members(self) -> Wait | Stop | None:
+        """Return a wait while the servers list different members, and a stop if that lasts."""
+        servers = [state for state in self.started if state.node.runs_etcd]
+        if len({frozenset(member.id for member in state.members) for state in servers}) <= 1:
+            return None
+        if min(state.start_age for state in servers) <= self.cluster.limits.peer_rejoin:
+            return Wait("all servers list the same etcd members")
+        details = [f"{state.name}: {conditions.format_members(state)}" for state in servers]
+        finding = Finding("the servers do not list the same etcd members", details=details)
+        return Stop((finding,), has_failed=True)
 
     def _start_again(self, states: list[NodeState]) -> Iterator[Decision | None]:
         """Yield the action for started nodes that have stopped, or a stop if one keeps failing."""
@@ -173,14 +198,12 @@ class Rejoin:
     def _check_one_restored_cluster(self) -> Iterator[Finding]:
         """Yield a finding for each started node that runs anything but the restored cluster."""
         names = {state.name for state in self.started} | self.attempt.off.keys()
-        restored_ids = {member.id for member in self.first.members}
         for state in self.started:
-            member_ids = {member.id for member in state.members}
             if state.uid not in {"", self.attempt.uid}:
                 observed = "serves an empty or another cluster, not the snapshot's"
                 details = [f"kube-system has the UID {state.uid}, expected {self.attempt.uid}"]
                 yield Finding(observed, where=state.name, details=details)
-            elif member_ids and restored_ids and member_ids.isdisjoint(restored_ids):
+            elif _are_different_clusters(state, self.first):
                 yield Finding("is a member of a second etcd cluster", where=state.name)
             elif any(member.name and member.node not in names for member in state.members):
                 observed = "etcd has members that this restore has not started"
@@ -297,18 +320,47 @@ class Rejoin:
             commands.append(NodeCommand(name, "stop"))
         return [*commands, NodeCommand(name, "start")]
 
-    def _refresh_platform(self) -> Action | None:
-        """Return the action that restarts the platform's containers where RKE2 runs again."""
+    def _restart_agents_again(self, *, may_retry: bool) -> Action | None:
+        """Return the action for the agents that may have followed a server which came back.
+
+        Args:
+            may_retry: Whether to include the agents on which the command has failed, or whose
+                registration address does not answer.
+        """
+        stale = restarts.list_stale_agents(self.attempt, self.observation)
         commands = tuple(
-            NodeCommand(state.name, "refresh")
-            for state in list_stale_nodes(self.attempt, self.observation)
-            if state.unit_state == "active"
+            command
+            for state in stale
+            for command in [restarts.build_agent_restart(self.attempt, state)]
+            if may_retry or (self._reaches_own_server(state) and not self.has_failed(command))
         )
-        title = "Restart the containers of kube-proxy, the CNI, DNS, ingress and kube-vip"
-        note = (
-            "Their caches are from before the reset. It goes node by node, and ends no other pod."
-        )
-        return Action(title, commands, note, stops_at_failure=True) if commands else None
+        if not commands:
+            return None
+        earlier = [
+            state.unit_state
+            for state in self.started
+            if not (state.is_server or restarts.has_missed_round(self.attempt, state))
+        ]
+        if "active" in earlier:
+            title = "Restart RKE2 again on the other agents"
+        elif earlier:
+            # What keeps the first agent from starting would take the kubelet from all of them.
+            return None
+        else:
+            commands = commands[:1]
+            title = f"Restart RKE2 again on the first agent, {commands[0].node}"
+        note = "A server that came back may have served its old data to the agents. "
+        return Action(title, commands, note + "Their pods keep running.")
+
+    def _restart_platform(self) -> Iterator[Action | None]:
+        """Yield the wait for restarted pods that were not Ready, and the restart of the others."""
+        yield restarts.build_platform_restart(self.attempt, self.observation, is_retry=True)
+        yield restarts.build_platform_restart(self.attempt, self.observation)
+
+    def _restart_platform_early(self) -> Iterator[Action | None]:
+        """Yield the platform's restart ahead of a join, which may need a webhook or the network."""
+        if self.observation.find_api_server(self.attempt.uid):
+            yield from map(self._unless_failed, self._restart_platform())
 
     def _start_peer(self, peer: NodeState) -> Action:
         """Return the action that lets one more server join."""
@@ -354,6 +406,17 @@ class Rejoin:
         )
         commands = tuple(command for part in parts.values() for command in part)
         return Action(title[0].upper() + title[1:], commands, note if absent else "")
+
+
+def _are_different_clusters(one: NodeState, other: NodeState) -> bool:
+    """Return whether the member lists of two servers differ by more than a join would explain.
+
+    A second restore can keep the cluster's ID and the restored member's, but never a peer's.
+    """
+    pairs = [(left, right) for left in one.members for right in other.members]
+    if any(left.node and left.node == right.node and left.id != right.id for left, right in pairs):
+        return True
+    return bool(pairs) and all(left.id != right.id for left, right in pairs)
 
 
 def _build_join_failure(state: NodeState, observed: str) -> Stop:

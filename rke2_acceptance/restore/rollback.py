@@ -151,8 +151,8 @@ def _list_api_servers(attempt: Attempt, observation: Observation) -> list[NodeSt
     return sorted(servers, key=lambda state: state.name != attempt.server)
 
 
-def list_installations(attempt: Attempt, states: Iterable[NodeState]) -> Iterator[Decision | None]:
-    """Yield the action that installs the old version on these stopped nodes."""
+def list_installations(attempt: Attempt, states: list[NodeState]) -> Iterator[Decision | None]:
+    """Yield the action that installs the old version and its images on these stopped nodes."""
     outdated = [state for state in states if state.version != attempt.version]
     notes = []
     if attempt.installer_file:
@@ -162,9 +162,15 @@ def list_installations(attempt: Attempt, states: Iterable[NodeState]) -> Iterato
             f"The old images are not staged on {format_first_names(unstaged, _MAX_NAMES)}. "
             "Make sure before the reset that a registry or `agent/images` has them."
         )
-    commands = tuple(
+    placements = [
+        NodeCommand(state.name, "place-images")
+        for state in states
+        if "images-waiting" in state.markers
+    ]
+    installations = [
         _build_installation(state, "install", attempt.installer_file) for state in outdated
-    )
+    ]
+    commands = (*placements, *installations)
     yield Action(f"Install RKE2 {attempt.version}", commands, " ".join(notes)) if commands else None
 
 

@@ -8,11 +8,13 @@
 staging_directory() { echo "$DATA_DIR/rollback"; }
 # A binary is staged beside the installed one, where it may be executed and needs no more space.
 staged_binary() { echo "$PREFIX/bin/.rke2-rollback-$1"; }
-staged_image_prefix() { echo "$DATA_DIR/agent/images/rollback-$VERSION"; }
+# A running RKE2 imports an archive as soon as it is in agent/images, so it waits here until the stop.
+staged_images() { echo "$(staging_directory)/images-$VERSION"; }
+placed_image_prefix() { echo "$DATA_DIR/agent/images/rollback-$VERSION"; }
 binary_version() { "$1" --version | head -n 1 | cut -d " " -f 3; }
 release_architecture() { uname -m | sed -e s/x86_64/amd64/ -e s/aarch64/arm64/; }
 remove_staged_files() { rm -rf "$(staging_directory)" "$(staged_binary v)"*; }
-remove_staged_images() { [ -z "$VERSION" ] || rm -f "$(staged_image_prefix)"-*; }
+remove_placed_images() { [ -z "$VERSION" ] || rm -f "$(placed_image_prefix)"-*; }
 
 # The script runs with the umask 077, which does not suit RKE2's own directories.
 make_public_directory() { (umask 022 && mkdir -p "$1") || exit; }
@@ -186,6 +188,7 @@ step_stage_release() {
     fi
     mark staged-release
 }
+has_core_images() { ls "$@" 2>/dev/null | grep -qE "rke2-images(-core)?[.]linux.*(gz|zst)\$"; }
 # The arguments are the source, and the archives' names up to `.linux`. RKE2 reads its runtime only
 # from an archive or a registry, so pulling images into containerd would not be enough.
 step_stage_images() {
@@ -195,21 +198,40 @@ step_stage_images() {
     SOURCE=$1
     shift
     get_release_file "$SOURCE" "$CHECKSUMS"
-    make_public_directory "$DATA_DIR/agent/images"
+    mkdir -p "$(staged_images)" || exit
     for NAME in "$@"; do
         ARCHIVE=$NAME.linux-$(release_architecture).tar.gz
         [ -e "$RELEASE_DIR/$ARCHIVE" ] || ARCHIVE=$NAME.linux-$(release_architecture).tar.zst
-        TARGET=$(staged_image_prefix)-$ARCHIVE
+        TARGET=$(staged_images)/$ARCHIVE
         # If a release has no archive for a chart, then its core archive has those images.
         if [ ! -e "$TARGET" ] && grep -qF "$ARCHIVE" "$RELEASE_DIR/$CHECKSUMS"; then
             get_verified_file "$SOURCE" "$ARCHIVE"
-            mv -T "$RELEASE_DIR/$ARCHIVE" "$TARGET.part" && sync "$TARGET.part" &&
-                mv -T "$TARGET.part" "$TARGET" || { rm -f "$TARGET.part" && exit 1; }
+            sync "$RELEASE_DIR/$ARCHIVE" && mv -T "$RELEASE_DIR/$ARCHIVE" "$TARGET" || exit
         fi
     done
-    ls "$(staged_image_prefix)"-* 2>/dev/null | grep -qE "rke2-images(-core)?[.]linux.*(gz|zst)\$" ||
-        refuse "$CHECKSUMS lists no archive of the core images"
-    sync "$DATA_DIR/agent/images" && mark staged-images
+    has_core_images "$(staged_images)" || refuse "$CHECKSUMS lists no archive of the core images"
+    sync "$(staged_images)" && mark images-waiting && mark staged-images
+}
+# agent/images may be on another disk, and RKE2 ignores a file with the suffix of an unfinished copy.
+step_place_images() {
+    begin_staging
+    require_stopped
+    has images-waiting || refuse "no images are waiting"
+    make_public_directory "$DATA_DIR/agent/images"
+    for ARCHIVE in $(ls "$(staged_images)" 2>/dev/null); do
+        TARGET=$(placed_image_prefix)-$ARCHIVE
+        rm -f "$TARGET.part"
+        { ln "$(staged_images)/$ARCHIVE" "$TARGET.part" 2>/dev/null ||
+            cp "$(staged_images)/$ARCHIVE" "$TARGET.part"; } && sync "$TARGET.part" &&
+            rm -f "$TARGET" && mv -T "$TARGET.part" "$TARGET" && sync "$DATA_DIR/agent/images" ||
+            { rm -f "$TARGET.part" && exit 1; }
+        rm -f "$(staged_images)/$ARCHIVE"
+    done
+    if ! has_core_images "$(placed_image_prefix)"-*; then
+        rm -f "$HERE/staged-images" "$HERE/tried-images" "$HERE/images-waiting"
+        refuse "the staged archive of the core images is gone"
+    fi
+    rm -f "$HERE/images-waiting"
 }
 # An operator's own installer may bring the images, so their absence does not stop its rollback.
 step_try_images() {

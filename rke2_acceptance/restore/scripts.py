@@ -129,6 +129,7 @@ def _list_step_variables(cluster: Cluster, attempt: Attempt, state: NodeState) -
         "PREVIOUS_ID": state.record.id,
         "RECORD": ",".join([attempt.server, attempt.digest, attempt.version, *attempt.replaces]),
         "SHARED": attempt.encode_shared().decode() if state.is_server else "",
+        "ROUND": str(attempt.restart_round),
         "NODE": state.name,
         "MACHINE": state.machine,
         "ROLE": "first" if state.name == attempt.server else role,

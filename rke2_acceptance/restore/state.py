@@ -113,6 +113,7 @@ class NodeState:
         reset_age: The seconds since the reset began.
         started_at: When the printed start was run, in seconds on the node's clock.
         start_age: The seconds since the latest printed start or boot.
+        restart_round: Its latest round of restarts. The scripts of 0.4.0 and 0.5.0 record none.
         uid: The UID of kube-system according to the node's own API server.
     """
 
@@ -146,6 +147,7 @@ class NodeState:
     reset_status: int | None = None
     started_at: int = 0
     start_age: int = 0
+    restart_round: int | None = None
     members: tuple[EtcdMember, ...] = ()
     readyz: Readyz | None = None
     uid: str = ""

@@ -13,7 +13,7 @@ from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.restore import conditions, failures, takeover
+from rke2_acceptance.restore import conditions, failures, restarts, takeover
 from rke2_acceptance.restore.actions import Action, Decision, Done, NodeCommand, Stop, Wait
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.decision import choose_next, estimate_action_count
@@ -44,10 +44,26 @@ def resume_attempt(ctx: RestoreContext) -> None:
     ctx.facts["attempt"] = stored.id
     ctx.log_statements()
     takeover.continue_attempt(ctx, stored)
+    _record_returned_servers(ctx)
     if ctx.request.authorized_by:
         ctx.authorize()
     takeover.save_attempt(ctx)
     record_summary(ctx)
+
+
+def _record_returned_servers(ctx: RestoreContext) -> None:
+    """Store which servers have come back with their old data, if that has changed."""
+    attempt = ctx.attempt
+    if not restarts.record_returned_servers(attempt, ctx.observation):
+        return
+    # A new round cancels the earlier acceptances of stale caches, but not this command's.
+    ctx.add_statements()
+    if ctx.request.step == "status":
+        # This step writes nothing on the servers, so the next one passes the change on.
+        attempt.revision += 1
+        ctx.save()
+    else:
+        takeover.save_attempt(ctx)
 
 
 def record_reset(ctx: RestoreContext) -> None:
@@ -92,6 +108,7 @@ def _choose_next(
     def has_failed(command: NodeCommand) -> bool:
         return bool(ctx.run.formatter.list_failures(Action("", (command,)), ctx.attempt))
 
+    _record_returned_servers(ctx)
     return choose_next(
         ctx.cluster, ctx.attempt, observation, normal_start=normal_start, has_failed=has_failed
     )

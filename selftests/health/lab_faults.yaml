@@ -6,6 +6,7 @@
 breaking:
   longhorn-degraded: {finds: H20.replicas, parameters: {robustness: faulted}}
   # Hosts and services.
+  late-boot: {finds: H13.unknown}
   host-down: {finds: H13.unknown, parameters: rke-platform02}
   node-dead: {finds: H16.not-ready, parameters: rke-platform02}
   host-unreachable: {finds: H13.unknown, parameters: rke-platform02}
@@ -85,6 +86,7 @@ breaking:
   pods-missing: {finds: H31.no-endpoint, parameters: k8s-app=kube-dns}
   pods-moved: {finds: H20.driver, parameters: {label: component=nodeplugin, source: rke-platform01, target: rke-platform02}}
   pod-terminating: {finds: H17.terminating, parameters: k8s-app=kube-dns, later: true}
+  kubelet-stale: {finds: H17.ignored}
   pods-pending: {finds: H31.no-endpoint, parameters: k8s-app=kube-dns}
   # The network plugin, whichever it is.
   cni-crash-loop: {finds: H17.crash-loop}

@@ -20,6 +20,7 @@ program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
 mkdir -p "$KEPT" data/bin UNIT_DIR/rke2-server.service.d config.yaml.d
 cp snapshot "$KEPT"
 echo one >STATE_DIR/current
+echo 0 >"$H/round"
 touch "$H/record" "$H/blocked" "$H/reset-signs" UNIT_DIR/rke2-server.service.d/91-rke2-restore.conf
 program data/bin/kubectl true
 set_value MACHINE "$(cat /etc/machine-id) $(uname -n)"
@@ -34,6 +35,7 @@ if [ "$3" = list ]; then
     done
     exit 0
 fi
+grep -qs running "$4/status" || exit 1
 echo "$4 $5" >>"$ROOT/signals"
 [ ! -e "$4/ignores-$5" ] || exit 0
 [ ! -e "$ROOT/kubelet" ] || cp -r "$4" "new-$4"
@@ -68,6 +70,13 @@ NO_SNAPSHOT = {"program bin/rke2 true": "saved no snapshot"}
 
 def repeated(marker):
     return {f"touch $H/{marker}": "done already"}
+
+
+def report_proxy(status):
+    """Return the command that makes the API report this status for the pod of kube-proxy."""
+    return (
+        f'program data/bin/kubectl "echo kube-system/kube-proxy-$(basename $H/*.sh .sh) {status}"'
+    )
 
 
 # Each row has a step, the state in which it is due, and the refusal for each change to that state.
@@ -207,7 +216,23 @@ STEPS = [
             "echo activating >unit-state": "no kubelet",
             "program data/bin/runc true": "lists no container",
             "touch bundles/proxy/ignores-TERM bundles/proxy/ignores-KILL": "survived SIGKILL",
-            "rm kubelet": "not come back: kube-system/kube-proxy-",
+            "rm kubelet": "not Ready after 180 s: kube-system/kube-proxy-",
+            "program data/bin/kubectl false": "not Ready",
+            report_proxy("True containerd://proxy"): "not Ready",
+            report_proxy("False containerd://new-proxy"): "not Ready",
+        },
+    ),
+    ("refresh", f"{STARTED}; touch kubelet; {report_proxy('True containerd://new-proxy')}", {}),
+    ("expire-refresh 1", STARTED, NOT_STARTED | {"echo 2 >$H/round": "done already"}),
+    (
+        "restart-again 1 vip/9345",
+        f"{AGENT}; touch port-is-open $H/started $H/closed",
+        NOT_CURRENT
+        | NOT_STARTED
+        | {
+            "echo 1 >$H/round": "done already",
+            "set_value ROLE peer": "not an agent",
+            "rm port-is-open": "does not answer",
         },
     ),
     ("admit", "", HAS_RESET | dict.fromkeys(("rm -r $DB/etcd", "touch $H/stopping"), "by itself")),
@@ -336,6 +361,28 @@ def test_refresh_restarts_the_platform_and_neither_tenants_nor_storage(server):
     server.add_container("tenant", "shop/coredns-a")
     assert server.run("refresh", STARTED, "touch kubelet").returncode == 0
     assert server.list_signals() == [f"{name} TERM" for name in sorted([*platform, "proxy"])]
+
+
+@pytest.mark.parametrize("server", ["/bin/sh", "/bin/bash"], indirect=True)
+def test_refresh_records_the_parts_that_are_not_ready_or_were_left_out(server):
+    def list_markers():
+        patterns = ("unready-*", "postponed-*", "refreshed")
+        here = server.root / "STATE_DIR/one"
+        return [path.name for pattern in patterns for path in here.glob(pattern)]
+
+    server.add_container("dns", "kube-system/rke2-coredns-rke2-coredns-a")
+    server.add_container("dns-pause", "kube-system/rke2-coredns-rke2-coredns-a", "sandbox")
+    unready = report_proxy("False containerd://new-proxy")
+    assert server.run("refresh coredns", STARTED, "touch kubelet", unready).returncode == REFUSED
+    assert list_markers() == ["unready-kube-proxy", "postponed-coredns"]
+    assert server.run("refresh coredns").returncode == 0
+    assert list_markers() == ["postponed-coredns"]
+    assert not any(line.startswith("dns") for line in server.list_signals())
+    assert server.run("refresh", "rm -r bundles/proxy").returncode == 0
+    assert list_markers() == ["refreshed"]
+    assert "dns TERM" in server.list_signals()
+    assert server.run("expire-refresh 1").returncode == 0
+    assert list_markers() == []
 
 
 def test_refresh_does_not_wait_for_a_pod_that_the_restore_has_removed(server):

@@ -168,9 +168,13 @@ def test_a_tarball_is_installed_and_taken_back_without_a_network(node):
     node.run("stage-images download rke2-images-core rke2-images-traefik")
     assert "done already" in node.get_refusal("stage-release download")
     assert "done already" in node.get_refusal("stage-images download rke2-images-core")
-    assert node.read(f"data/agent/images/rollback-{OLD}-{CORE}") == f"core of {OLD}"
+    assert "not stopped" in node.get_refusal("place-images")
+    assert not list(node.root.glob("data/agent/images/*"))
     assert node.version == NEW
     node.stop()
+    node.run("place-images")
+    assert node.read(f"data/agent/images/rollback-{OLD}-{CORE}") == f"core of {OLD}"
+    assert "no images are waiting" in node.get_refusal("place-images")
     node.run("install")
     assert node.version == OLD
     assert "installed already" in node.get_refusal("install")
@@ -178,6 +182,14 @@ def test_a_tarball_is_installed_and_taken_back_without_a_network(node):
     assert node.version == NEW
     node.run("undo joins")
     assert not list(node.root.rglob("*rollback*"))
+
+
+def test_images_that_have_vanished_since_the_staging_are_staged_again(node):
+    node.run("stage-images download rke2-images-core")
+    shutil.rmtree(node.root / "data/rollback")
+    node.stop()
+    assert "is gone" in node.get_refusal("place-images")
+    assert not (node.here / "staged-images").exists()
 
 
 def test_downloads_get_the_units_proxy_without_showing_its_password(node):

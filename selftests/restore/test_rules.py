@@ -19,7 +19,7 @@ from selftests.restore.harness import AGENT, FIRST, SECOND, THIRD, RestoreLab
 OTHER_AGENT = "rke-platform02"
 STAGES = (
     *("guard", "save", "upload", "stop", "set-aside", "reset", "start", "one agent", "agents"),
-    *("refresh", "second", "third", "refresh peers", "finish", "done"),
+    *("second", "third", "refresh", "finish", "done"),
 )
 OTHER_MEMBERS = (EtcdMember(1, "other", SECOND),)
 OLD_VERSION = "v1.30.0+rke2r1"
@@ -93,6 +93,10 @@ def describe(decision):
     return "done"
 
 
+def refresh(*names):
+    return ", ".join(f"refresh {name}" for name in names)
+
+
 @pytest.fixture(scope="module")
 def at(tmp_path_factory):
     """Restore three servers and two agents once, and provide the moment before each action."""
@@ -110,8 +114,9 @@ def test_agents_are_left_alone_until_the_api_is_back_and_come_before_the_peers(a
     assert not any("platform" in at(stage).next() for stage in STAGES[:7])
     assert at("one agent").next() == f"enroll {AGENT}, restart {AGENT}"
     assert at("agents").next() == f"enroll {OTHER_AGENT}, restart {OTHER_AGENT}"
-    assert at("refresh").next() == f"refresh {FIRST}, refresh {AGENT}, refresh {OTHER_AGENT}"
-    assert at("refresh peers").next() == f"refresh {SECOND}, refresh {THIRD}"
+    assert at("second").next() == f"start {SECOND}"
+    assert at("third").next() == f"start {THIRD}"
+    assert at("refresh").next() == refresh(FIRST, SECOND, THIRD, AGENT, OTHER_AGENT)
     assert at("done").next() == "done"
 
 
@@ -257,9 +262,98 @@ def test_an_agent_that_does_not_start_holds_back_other_agents_but_no_server(at):
     assert moment.later().next() == f"start {SECOND}"
     assert f'--off="{AGENT}' in at("finish").node(AGENT, unit_state="activating").later().next()
     assert at("one agent").next(failed="enroll") == f"start {SECOND}"
-    assert at("refresh").next(failed="refresh") == f"start {SECOND}"
-    assert at("refresh peers").next(failed="refresh").startswith("refresh")
-    assert at("refresh peers").accept(f"stale-caches {SECOND}").next() == f"refresh {THIRD}"
+    assert at("refresh").next(failed="refresh").startswith("refresh")
+    accepted = at("refresh").accept(f"stale-caches {SECOND}")
+    assert accepted.next() == refresh(FIRST, THIRD, AGENT, OTHER_AGENT)
+
+
+def test_the_platform_comes_first_if_a_join_fails_or_is_slow(at):
+    early = refresh(FIRST, AGENT, OTHER_AGENT)
+    assert at("second").next(failed="start") == early
+    assert at("third").node(SECOND, unit_state="failed").next() == early
+    assert (
+        at("third").node(SECOND, unit_state="failed").next(failed="refresh")
+        == f"start-again {SECOND}"
+    )
+    joining = at("third").node(FIRST, start_age=200)
+    joining.node(SECOND, unit_state="activating", members=(), readyz=None, start_age=90)
+    assert joining.next().startswith(f"WAIT {SECOND} is a voting member")
+    assert joining.node(SECOND, start_age=91).next() == early
+    assert joining.later().next() == early
+    for name in (FIRST, AGENT, OTHER_AGENT):
+        joining.node(name, ["refreshed"])
+    assert "timed out" in joining.next()
+
+
+def test_the_platform_is_not_restarted_while_no_api_could_report_its_pods(at):
+    moment = at("third").node(FIRST, readyz=None).node(SECOND, readyz=None, start_age=91)
+    assert moment.next().startswith("WAIT the API")
+
+
+def test_all_servers_must_list_the_same_members(at):
+    members = at("refresh").observation.nodes[FIRST].members
+    # After a second restore, the old pair still lists the restored member's ID.
+    old = tuple(
+        member if member.node == FIRST else replace(member, id=member.id ^ 1) for member in members
+    )
+    assert "a second etcd cluster" in at("refresh").node(THIRD, members=old).next()
+    lagging = tuple(member for member in members if member.node != THIRD)
+    moment = at("refresh").node(SECOND, members=lagging)
+    assert moment.next().startswith("WAIT all servers list the same")
+    assert moment.later().next().startswith("STOP the servers do not list the same")
+
+
+def test_agents_are_restarted_again_only_once_every_returned_server_is_stopped(at):
+    moment = at("third").decided(restart_round=1)
+    moment.observed(registration=at("one agent").observation.registration)
+    assert moment.next() == f"restart-again {AGENT}"
+    assert moment.node(THIRD, has_listeners=True).next() == f"stop {THIRD}"
+    moment.node(THIRD, has_listeners=False)
+    moment.node(AGENT, restart_round=1, unit_state="activating").later()
+    assert moment.next() == f"start {THIRD}"
+    assert moment.node(AGENT, unit_state="active").next() == f"restart-again {OTHER_AGENT}"
+    assert moment.next(failed="restart-again") == f"start {THIRD}"
+    assert moment.observed(registration={}).next() == f"start {THIRD}"
+
+
+def test_a_round_of_restarts_must_reach_every_node(at):
+    check = after.check_no_server_left_off
+    moment = at("done").decided(restart_round=1)
+    assert f"{AGENT}: has not been restarted since a server came back" in moment.check(check)
+    assert moment.next().startswith(f"expire-refresh {FIRST}, refresh {FIRST}")
+    assert AGENT not in moment.next()
+    for name in (FIRST, SECOND, THIRD):
+        moment.node(name, restart_round=1)
+    assert moment.next(failed="restart-again") == f"restart-again {AGENT}"
+    moment.node(AGENT, restart_round=1).node(OTHER_AGENT, restart_round=1)
+    assert moment.next() == "done"
+    assert moment.check(check) == ""
+
+
+@pytest.mark.parametrize(
+    ("missing", "command"), [([], f"/{AGENT}.sh refresh"), (["procedure"], "crictl")]
+)
+def test_the_scripts_of_earlier_releases_get_commands_and_an_acceptance(at, missing, command):
+    moment = at("done").node(AGENT, remove=missing, restart_round=None)
+    assert moment.next() == "done"
+    for name in (FIRST, SECOND, THIRD, OTHER_AGENT):
+        moment.node(name, restart_round=1)
+    moment.decided(restart_round=1)
+    for text in (moment.next(), moment.check(after.check_no_server_left_off)):
+        assert f"on {AGENT}: sudo systemctl restart rke2-agent" in text
+        assert command in text
+        assert f'--accept="stale-caches {AGENT}: REASON"' in text
+    assert moment.accept(f"stale-caches {AGENT}").next() == "done"
+    assert moment.check(after.check_no_server_left_off) == ""
+
+
+def test_a_part_that_stays_unready_on_an_accepted_node_is_left_to_the_operator(at):
+    moment = at("finish").node(FIRST, ["unready-coredns"], ["refreshed"])
+    moment.node(AGENT, ["postponed-coredns"], ["refreshed"])
+    assert moment.next(failed="refresh") == refresh(FIRST)
+    text = moment.accept(f"stale-caches {FIRST}").next()
+    assert text.startswith(f"STOP coredns has not been restarted on {AGENT}")
+    assert moment.accept("stale-caches").next().startswith("finish")
 
 
 def test_an_agent_is_restarted_only_with_an_address_and_a_token_that_work(at):
@@ -291,7 +385,7 @@ def test_a_write_that_a_webhook_can_refuse_holds_back_only_its_node(at):
         at("one agent").objects(rejected_nodes=(AGENT,)).next().endswith(f"restart {OTHER_AGENT}")
     )
     assert at("second").objects(rejected_nodes=(SECOND,)).next() == f"start {THIRD}"
-    rejected = at("refresh peers").objects(rejected_nodes=(FIRST,))
+    rejected = at("refresh").objects(rejected_nodes=(FIRST,))
     assert rejected.next() == f"readmit {FIRST}"
     assert rejected.next(failed="readmit").startswith("refresh")
     unheld = {"unheld_plans": ("servers",)}

@@ -306,9 +306,9 @@ def test_the_number_of_actions_does_not_grow_with_the_agents(tmp_path, count):
     with closing(RestoreLab(tmp_path, nodes=3 + count)) as lab:
         lab.begin()
         agents = [lab.world.hosts[node.name] for node in lab.cluster.workers]
-        for number in range(1, 15):
+        for number in range(1, 14):
             result = lab.step("next")
-            assert result.headline.startswith(f"Step {number} of about 14: ")
+            assert result.headline.startswith(f"Step {number} of about 13: ")
             assert len(result.commands) == 1
             lab.obey(result)
             assert all("kubelet" in agent.processes for agent in agents)

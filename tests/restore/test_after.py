@@ -16,6 +16,10 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.restore_after
 gate = STEPS["after"].gate
 NEEDS_STEPS = ["restore.after.steps"]
+NEEDS_CLUSTER = [
+    f"restore.after.{name}"
+    for name in ("steps", "etcd", "identity", "journals", "backup", "rollback")
+]
 CALL_THE_LEAD = "Do not reset again. Call the lead."
 
 
@@ -77,7 +81,9 @@ def test_rollback(restore: RestoreContext) -> None:
     )
 
 
-@gate("complete", stop="The cluster runs, but the restore is not complete.", last=True)
+@gate(
+    "complete", stop="The cluster runs, but the restore is not complete.", depends_on=NEEDS_CLUSTER
+)
 def test_complete(restore: RestoreContext) -> None:
     """No server could start with its old database, and every agent has been restarted."""
     restore.require(after.check_no_server_left_off)
@@ -85,14 +91,17 @@ def test_complete(restore: RestoreContext) -> None:
     restore.record_observed(sentences.describe_started(restore), sentences.describe_nodes(restore))
 
 
-@gate("workloads", stop="Repair these as usual. Do not restore again.", last=True)
+# This does not wait for `complete`, because a server can stay off for days.
+@gate("workloads", stop="Repair these as usual. Do not restore again.", depends_on=NEEDS_CLUSTER)
 def test_workloads(restore: RestoreContext) -> None:
     """The nodes and the workloads are healthy."""
+    # An incomplete restore fails either way, so its operator should not have to wait.
+    may_wait = restore.request.may_wait and restore.attempt.is_over
     restore.require_eventually(
         after.check_workloads,
         description="the nodes and the workloads have recovered",
-        within=restore.limits.roll_recovery if restore.request.may_wait else 0.0,
+        within=restore.limits.roll_recovery if may_wait else 0.0,
     )
     restore.record_observed(
-        "The health checks of nodes, pods, volumes, controllers and DNS found no failure."
+        "The health checks of nodes, pods, leaders, volumes, controllers and DNS found no failure."
     )

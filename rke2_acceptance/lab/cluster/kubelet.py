@@ -115,13 +115,13 @@ def _schedule_pod_step(
 ) -> None:
     """Run `step` after a delay, unless the pod has been deleted or recreated.
 
-    The step is deferred while the pod's kubelet cannot reach the API.
+    The step is deferred while the pod's kubelet cannot reach the API, or has a stale cache.
     """
 
     def fire() -> None:
         current_pod = world.objects.get_current(pod)
         host = world.hosts.get(current_pod["spec"]["nodeName"]) if current_pod else None
-        if host and host.is_kubelet_reporting:
+        if host and host.is_kubelet_reporting and host.name not in world.faults.stale_kubelets:
             step(world, current_pod, *arguments)
         elif host:
             world.cluster.deferred_kubelet_steps[host.name].append(

@@ -26,7 +26,11 @@ from rke2_acceptance.lab.tools.clocks import parse_go_duration
 _ROLE_LABEL_PREFIX = "node-role.kubernetes.io/"
 _NONE = "<none>"
 
-_JSONPATH_FIELD_PATTERN = re.compile(r'\{(?:\.([\w./\\-]+)|("[^"]*"))\}')
+# A path may lead through a list, of which it selects all items or those of one type.
+_JSONPATH_FIELD_PATTERN = re.compile(
+    r'\{(?:\.([\w./\\-]+)|("[^"]*"))'
+    r'(?:\[(?:\*|\?\(@\.type=="(?P<type>\w+)"\))\]\.(?P<key>\w+))?\}'
+)
 
 
 def _format_object_table(session: KubectlSession, items: list[KubeObject], *, wide: bool) -> str:
@@ -305,6 +309,12 @@ def _render_jsonpath(template: str, items: list[KubeObject], *, single: bool) ->
 
     def value(item: KubeObject, match: re.Match[str]) -> str:
         field_value = get_nested_field(item, match[1]) if match[1] else json.loads(match[2])
+        if key := match["key"]:
+            return " ".join(
+                str(entry[key])
+                for entry in field_value or ()
+                if key in entry and match["type"] in (None, entry.get("type"))
+            )
         return field_value if isinstance(field_value, str) else format_compact_json(field_value)
 
     return "".join(_JSONPATH_FIELD_PATTERN.sub(partial(value, item), template) for item in items)

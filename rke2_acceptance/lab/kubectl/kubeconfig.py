@@ -15,7 +15,7 @@ from rke2_acceptance.lab.api.objects import (
 from rke2_acceptance.lab.api.protocol import require_existing_object
 from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, FileError
-from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.host import Host, LinkState
 from rke2_acceptance.lab.model.pki import ClientIdentity, parse_client_identity
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.shell.streams import Streams
@@ -87,6 +87,8 @@ def strip_kind_prefix(kind: str, name: str) -> str:
 async def open_kubectl_session(call: Invocation, options: ParsedOptions) -> KubectlSession | None:
     """Connect to the API server and authenticate, or print the error and return None."""
     try:
+        if options.get("--kubeconfig") == f"{call.host.data_dir}/agent/kubelet.kubeconfig":
+            return _open_kubelet_session(call, options)
         config = _read_kubeconfig(call, options.get("--kubeconfig"))
         server = options.get("-s") or config.get("server", "http://localhost:8080")
         return KubectlSession(
@@ -95,6 +97,16 @@ async def open_kubectl_session(call: Invocation, options: ParsedOptions) -> Kube
     except KubectlError as error:
         call.print_error(str(error))
         return None
+
+
+def _open_kubelet_session(call: Invocation, options: ParsedOptions) -> KubectlSession:
+    """Connect as the node's kubelet, through the load balancer that RKE2 runs on the node."""
+    world = call.world
+    for server in (call.host, *world.control_planes):
+        if server.link is LinkState.UP and world.is_api_ready(server):
+            client = ClientIdentity(f"system:node:{call.host.name}", is_valid=True)
+            return KubectlSession(call, options, server, client)
+    raise KubectlError("Unable to connect to the server: EOF")
 
 
 def _read_kubeconfig(call: Invocation, explicit_path: str | None) -> dict[str, str]:

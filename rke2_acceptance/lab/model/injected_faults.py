@@ -129,6 +129,10 @@ class InjectedFaults:
     policy_delay: float = 0.0
     # Nodes whose kubelet no longer renews its Lease, and the time of the last renewal.
     stale_leases: dict[str, datetime] = field(default_factory=dict)
+    # Nodes whose kubelet reports, but learns of no change to its pods until it is restarted.
+    stale_kubelets: set[str] = field(default_factory=set)
+    # Servers that are powered off, and boot once a restore has restarted the platform.
+    late_servers: list[str] = field(default_factory=list)
     # Nodes that reach the API through only one server, and the name of that server.
     only_reachable_servers: dict[str, str] = field(default_factory=dict)
     # The lines that rke2-server logs repeatedly after each start, by node name.

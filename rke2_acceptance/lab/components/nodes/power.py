@@ -46,13 +46,13 @@ def reboot_host(call: Invocation) -> int:
 def schedule_reboot(world: World, host: Host) -> None:
     """Make the host go down in a moment, and boot again later."""
     if world.timeline.is_running:
-        world.timeline.call_later(world.delays.shutdown, lambda: _power_off(world, host))
+        world.timeline.call_later(world.delays.shutdown, lambda: power_off(world, host))
     else:
-        _power_off(world, host)
-        _boot(world, host)
+        power_off(world, host)
+        boot(world, host)
 
 
-def _power_off(world: World, host: Host) -> None:
+def power_off(world: World, host: Host) -> None:
     """Stop everything on the host, clear its volatile directories and schedule its boot."""
     host.link, host.has_stale_vip, jobs = LinkState.DOWN, False, host.jobs
     for job in (jobs.server_start_task, *jobs.services.values(), *jobs.timers.values()):
@@ -69,10 +69,10 @@ def _power_off(world: World, host: Host) -> None:
             host.files.remove(f"{directory}/{name}")
     if world.faults.reboot_outcomes.get(host.name) is not RebootOutcome.NEVER_RETURNS:
         delay = world.faults.boot_seconds.get(host.name, world.delays.boot)
-        world.timeline.call_later(delay, lambda: _boot(world, host))
+        world.timeline.call_later(delay, lambda: boot(world, host))
 
 
-def _boot(world: World, host: Host) -> None:
+def boot(world: World, host: Host) -> None:
     """Bring the host up with a new boot ID and start its enabled units."""
     host.boot_id = world.seed.derive_uuid("boot", host.name, host.boot_id)
     if world.rolls.history.has_begun:
@@ -109,11 +109,11 @@ def _start_agent(world: World, host: Host) -> None:
     host.units[AGENT_UNIT] = replace(
         host.units[AGENT_UNIT], active="activating", sub="start", started=world.now(host), pid=2510
     )
-    boot = host.boot_id
+    boot_id = host.boot_id
 
     async def start() -> None:
         may_start = await servers.run_start_preconditions(world, host, AGENT_UNIT)
-        if host.boot_id == boot and host.units[AGENT_UNIT].active == "activating":
+        if host.boot_id == boot_id and host.units[AGENT_UNIT].active == "activating":
             (actions.start_unit if may_start else actions.stop_unit)(world, host, AGENT_UNIT)
 
     timeline = world.timeline

@@ -4,16 +4,22 @@ import json
 from collections.abc import Iterator
 from itertools import count
 
+from rke2_acceptance.lab.api.objects import ObjectStore
+from rke2_acceptance.lab.cluster import pod_status
 from rke2_acceptance.lab.components.nodes.servers import STATIC_POD_PROCESSES
 from rke2_acceptance.lab.components.pods.objects import MIRROR_ANNOTATION
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 BUNDLES_DIR = "/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io"
+_SANDBOX = ""
+"""A pod's sandbox is a container without a name."""
 
 
 async def runc(call: Invocation) -> int:
     """Simulate `runc --root DIR list` and `kill ID SIGNAL`. A kubelet restarts what is killed."""
-    containers = {_create_bundle(call, *names): names for names in _iterate_containers(call)}
+    running = list(_iterate_containers(call))
+    sandboxes = dict.fromkeys((namespace, pod, _SANDBOX) for namespace, pod, _ in running)
+    containers = {_create_bundle(call, *names): names for names in (*running, *sandboxes)}
     match call.parse_options("", "--root").positional:
         case ["list"]:
             call.print_lines("ID   PID   STATUS   BUNDLE   CREATED   OWNER")
@@ -23,9 +29,11 @@ async def runc(call: Invocation) -> int:
                     f"{name}   {pid}   running   {BUNDLES_DIR}/{name}   {created}   root"
                 )
         case ["kill", name, _] if name in containers:
-            _, pod, container = containers[name]
+            namespace, pod, container = containers[name]
             call.files.add_file(f"{BUNDLES_DIR}/{name}/exited", pod.encode())
-            if pod == f"{container}-{call.host.name}" and "kubelet" not in call.host.processes:
+            if "kubelet" in call.host.processes:
+                _report_new_container(call, namespace, pod, container)
+            elif pod == f"{container}-{call.host.name}":
                 call.host.processes.discard(container)
                 call.world.timeline.notify_watchers()
         case ["kill", _, _]:
@@ -35,6 +43,14 @@ async def runc(call: Invocation) -> int:
     return 0
 
 
+def _get_store(call: Invocation) -> ObjectStore:
+    """Return the objects that the host's kubelet sees. An agent follows the newest cluster."""
+    world = call.world
+    if world.etcd and call.host.machine in world.layout.workers:
+        return world.get_cluster_store(world.etcd[0])
+    return world.get_host_store(call.host)
+
+
 def _iterate_containers(call: Invocation) -> Iterator[tuple[str, str, str]]:
     """Yield the namespace, the pod and the name of each container that runs on the host."""
     host = call.host
@@ -42,12 +58,25 @@ def _iterate_containers(call: Invocation) -> Iterator[tuple[str, str, str]]:
         yield "kube-system", f"{process}-{host.name}", process
     if not host.processes:
         return
-    for pod in call.world.get_host_store(host).select("Pod", node_name=host.name):
+    for pod in _get_store(call).select("Pod", node_name=host.name):
         metadata = pod["metadata"]
         is_static = MIRROR_ANNOTATION in metadata.get("annotations", {})
         if pod["status"].get("phase") == "Running" and not is_static:
             for container in pod["spec"]["containers"]:
-                yield metadata["namespace"], metadata["name"], container["name"]
+                status = pod_status.get_container_status(pod, container["name"])
+                if "running" in status.get("state", {}):
+                    yield metadata["namespace"], metadata["name"], container["name"]
+
+
+def _report_new_container(call: Invocation, namespace: str, pod_name: str, container: str) -> None:
+    """Put the ID of a restarted container into its pod's status, and make the pod Ready."""
+    store = _get_store(call)
+    pod = store.get("Pod", namespace, pod_name)
+    if pod and (status := pod_status.get_container_status(pod, container)):
+        new_id = _create_bundle(call, namespace, pod_name, container)
+        status["containerID"] = f"containerd://{new_id}"
+        pod_status.mark_pod_running(pod, call.world.now())
+        store.put(pod)
 
 
 def _create_bundle(call: Invocation, namespace: str, pod: str, container: str) -> str:
@@ -59,7 +88,7 @@ def _create_bundle(call: Invocation, namespace: str, pod: str, container: str) -
     name = next(name for name in ids if not call.files.exists(f"{BUNDLES_DIR}/{name}/exited"))
     annotations = {
         "io.kubernetes.cri.container-name": container,
-        "io.kubernetes.cri.container-type": "container",
+        "io.kubernetes.cri.container-type": "sandbox" if container == _SANDBOX else "container",
         "io.kubernetes.cri.sandbox-name": pod,
         "io.kubernetes.cri.sandbox-namespace": namespace,
     }

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from rke2_acceptance.lab.components.nodes import layers
+from rke2_acceptance.lab.components.restore.late_boot import boot_late_servers
 from rke2_acceptance.lab.components.restore.snapshots import build_snapshot
 from rke2_acceptance.lab.components.rolls.history import History
 from rke2_acceptance.lab.components.rolls.operator import NAME_BY_STEP
@@ -148,6 +149,8 @@ async def _run_action(world: World, message: dict[str, Any]) -> None:
             with suppress(OSError):
                 await run_printed_command(world, line, directory)
                 steps.update(step for _, step, *_ in list_printed_steps(line, directory))
+        if "refresh" in steps:
+            boot_late_servers(world)
         if tasks := [task for host in world.hosts.values() for task in _list_jobs(host)]:
             await asyncio.wait(tasks, timeout=_SETTLE_SECONDS)
         await _wait_for_election(world)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.components.nodes.private_files import PrivateFiles
 from rke2_acceptance.components.nodes.setting_keys import FORMS, Form, get_component_flags
 from rke2_acceptance.components.nodes.setting_values import describe_value
 from rke2_acceptance.components.nodes.start_rules.identity import check_identity
@@ -27,6 +28,10 @@ from rke2_acceptance.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.restore.observation import RestoreObserver
+from rke2_acceptance.rolls.checks.startup.node_password import (
+    PASSWORD_PATH,
+    check_password_not_empty,
+)
 from rke2_acceptance.rolls.checks.startup.nodes import check_nodes, find_running_settings
 from rke2_acceptance.rolls.checks.startup.settings import check_settings_on_disk, describe_changes
 from rke2_acceptance.rolls.checks.startup.target_settings import check_version_accepts_node
@@ -128,6 +133,9 @@ def _check_node(
     yield from check_node_prerequisites(ctx, node, allows_guard=True)
     # The reset forgets etcd's members, so a server need not have the address of its Node.
     yield from check_identity(ctx, node, startup, known.latest.get(node, startup.values), None)
+    # The restore readmits a node that has another password than the snapshot knows.
+    files = yield ctx.query(PrivateFiles).read.subquery(node, [PASSWORD_PATH])
+    yield from check_password_not_empty(files[PASSWORD_PATH])
     if not state.is_server:
         yield from check_server_url(ctx.cluster, node, startup, proven)
         yield from _check_agent_token(ctx, state)

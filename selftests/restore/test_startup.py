@@ -21,12 +21,14 @@ def test_the_start_rules_apply_to_every_node_and_can_be_accepted(lab):
     add_settings(lab, SECOND, "resolv-conf: /etc/missing.conf\nnode-name: other")
     add_settings(lab, THIRD, "service-cidr: 10.99.0.0/16")
     add_settings(lab, AGENT, f"server: http://rke-cp01:9345\ntoken: {SECRET}")
+    lab.on(AGENT, "echo >/etc/rancher/node/password")
     result = lab.before()
     assert result.failures.keys() == {"startup"}
     for problem in (
         "`etcd-snapshot-retention` is not",
         "/etc/missing.conf",
         "another node",
+        "password is empty",
         "`service-cidr`",
         "URL of a supervisor",
         "its token is not the cluster's",

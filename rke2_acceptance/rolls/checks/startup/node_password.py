@@ -57,15 +57,9 @@ def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
     )
     file = files[PASSWORD_PATH]
     delete_secret = f"kubectl -n kube-system delete secret {name}"
-    # RKE2 generates a password only if the file is missing, and no server accepts an empty one.
-    if file.exists and not file.read_bytes().strip():
-        yield Finding(
-            f"{PASSWORD_PATH} is empty, so the servers would reject the node",
-            hint=Fix(
-                "restore the file; if it is lost, remove the empty file, and run this right before "
-                f"the restart: {delete_secret} --ignore-not-found"
-            ),
-        )
+    repair = f", and run this right before the restart: {delete_secret} --ignore-not-found"
+    if findings := check_password_not_empty(file, repair):
+        yield from findings
         return
     try:
         is_rejected = _is_rejected(file, response)
@@ -84,6 +78,14 @@ def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
                 f"{delete_secret}"
             ),
         )
+
+
+def check_password_not_empty(file: PrivateFile, further_repair: str = "") -> Findings:
+    """Return a finding if the file is empty. RKE2 generates a password only if it is missing."""
+    if not file.exists or file.read_bytes().strip():
+        return ()
+    hint = Fix(f"restore the file; if it is lost, remove the empty file{further_repair}")
+    return (Finding(f"{PASSWORD_PATH} is empty, so the servers would reject the node", hint=hint),)
 
 
 @without_traceback

@@ -135,6 +135,44 @@ def test_a_rollout_that_is_active_but_makes_no_progress_is_stuck(lab, updated_be
     assert lab.run("H30", rollout(2)).codes == codes
 
 
+def untouched_pod(created="now-5m", metadata=None, **status):
+    """Create a pod that is bound to a node, and has only the status that the API server gives."""
+    spec = {"nodeName": WORKER, "containers": [{"name": "app", "image": "app:1"}]}
+    metadata = {"creationTimestamp": created} | (metadata or {})
+    return put("Pod", "shop/web", metadata, spec=spec, status={"phase": "Pending"} | status)
+
+
+@pytest.mark.thorough
+def test_a_ready_node_that_ignores_a_pod_is_one_problem_and_costs_no_request(lab):
+    lab.run_all(["H16", "H17"])
+    usual_paths = {getattr(request, "path", "") for request in lab.requests}
+    results = lab.run_all(["H16", "H17"], untouched_pod("now-1h"))
+    (problem,) = group_by_cause(results["H17"].findings)
+    assert problem.findings[0].id == f"H17.ignored {WORKER}"
+    assert results["H17"].verdict == "FAIL"
+    paths = {getattr(request, "path", "") for request in lab.requests} - usual_paths
+    assert not [path for path in paths if "/events" not in path]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [untouched_pod("now-10s")],
+        [untouched_pod("now-1h", **condition("PodScheduled", "True", "now-10s"))],
+        [untouched_pod(startTime="now-5m")],
+        [untouched_pod(metadata=owned_by("Node", WORKER))],
+        [untouched_pod(), put("Node", WORKER, status=condition("Ready", "True", "now-10s"))],
+        [untouched_pod(), put("Node", WORKER, status=condition("Ready", "Unknown"))],
+        [untouched_pod(), put("Lease", f"kube-node-lease/{WORKER}", spec={"renewTime": "now-4m"})],
+    ],
+    ids=["new", "just bound", "accepted", "mirror", "just Ready", "NotReady", "silent kubelet"],
+)
+def test_a_pod_without_a_status_need_not_be_ignored(lab, changes):
+    assert lab.run("H17", untouched_pod()).codes >= {"H17.ignored"}
+    assert "H17.ignored" not in lab.run("H17", *changes).codes
+
+
 def restarts(count):
     return pod("shop/web", container("app", count), container("proxy", 60), metadata={"uid": "u"})
 

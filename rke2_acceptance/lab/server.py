@@ -15,6 +15,7 @@ from pathlib import Path
 from rke2_acceptance.inventory.cluster import Cluster
 from rke2_acceptance.inventory.installation import LAB_HOLDER_FILE
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.text import quote_argument
 from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.port import ApiPort
 from rke2_acceptance.lab.api.tls_server import ApiTlsServer
@@ -280,5 +281,5 @@ def parse_rtt_seconds(text: str) -> float:
     match = re.fullmatch(r"(\d+(?:\.\d+)?)(ms|s|)", text)
     seconds = float(match[1]) * (1.0 if match[2] == "s" else 0.001) if match else math.inf
     if seconds > 10:
-        raise ValueError(f"`{text}` is not a round-trip time such as 10ms")
+        raise ValueError(f"{quote_argument(text)} is not a round-trip time such as 10ms")
     return seconds

@@ -431,7 +431,7 @@ def _describe_unfinished(attempt_id: str, record: AttemptRecord | None) -> Findi
         f"the restore {attempt_id} has not finished",
         details=[f"it restores the SHA-256 {record.digest} on {record.server} {record.version}"],
         hint="to continue it, name its snapshot and its server\n"
-        f"until its reset, `rke2-acceptance restore abandon` takes it back\n{decision}",
+        f"until it has restored etcd, `rke2-acceptance restore abandon` takes it back\n{decision}",
     )
 
 

@@ -314,6 +314,8 @@ step_reset() {
     fi
     # A damaged database or a tombstone can block the reset, which still needs a directory to move.
     move_database
+    # This tells the suite that the script has the step discard-reset, which older ones lack.
+    mark can-discard-reset
     mark reset "$(date +%s)"
     mkdir -p "$DATABASE" || exit
     start_reset_unit "$HERE/reset.env" "--unit=rke2-reset-$ID" -- /bin/sh "$SCRIPT" run-reset
@@ -484,6 +486,41 @@ step_cancel() {
     require_open
     ! has reset && ! has started || refuse "the reset has begun, so there is no way back"
     mark cancelled
+}
+# A reset that has restored nothing has not replaced the cluster's keys either. The last rename
+# leaves the server as a cancelled restore does, so until then this step can be repeated.
+step_discard_reset() {
+    require_open
+    has reset || refuse "there is no reset to take back"
+    require_no_running_reset
+    require_stopped
+    ! has started && ! grep -qsF "\"restored snapshot\"" "$HERE/reset.log" ||
+        refuse "the snapshot was restored, so there is no way back"
+    # A damaged file can leave a part of a database. Only an exit status shows that the log is whole.
+    if has_database; then
+        grep -qsx "[1-9][0-9]*" "$HERE/reset-status" && [ ! -e "$DATA_DIR/server/db/reset-flag" ] ||
+            refuse "the snapshot may have been restored, so there is no way back"
+    fi
+    LEFTOVERS=
+    for SIGN in $(list_reset_signs | grep -v "^member "); do
+        if ! grep -qxF "$SIGN" "$HERE/reset-signs"; then
+            [ "$SIGN" != reset-flag ] && [ ! -e "$DATA_DIR/server/db/$SIGN/member" ] ||
+                refuse "etcd may have been reset, which left $SIGN"
+            LEFTOVERS="$LEFTOVERS $SIGN"
+        fi
+    done
+    mark cancelled
+    DISCARDED=$DATA_DIR/server/db/failed-reset-$ID
+    mkdir -p "$DISCARDED" || exit
+    for NAME in etcd $LEFTOVERS; do
+        [ ! -e "$DATA_DIR/server/db/$NAME" ] ||
+            mv -T --backup=numbered "$DATA_DIR/server/db/$NAME" "$DISCARDED/$NAME" || exit
+    done
+    [ ! -e "$KEPT/token" ] || write_file "$DATA_DIR/server/token" <"$KEPT/token" || exit
+    # The reset may have put the snapshot's token into this file. RKE2 gets it from etcd again.
+    ! has token-set || [ ! -e "$DATA_DIR/server/cred/passwd" ] || keep_file cred/passwd || exit
+    rm -f "$HERE/reset.env"
+    sync "$DATA_DIR/server/db" && mv -T "$HERE/reset" "$HERE/discarded-reset" && sync "$HERE"
 }
 # The argument `joins` says that the own configuration of this server names another one.
 step_undo() {

@@ -102,14 +102,17 @@ def _list_decisions(
 
 
 def find_failed_reset(attempt: Attempt, observation: Observation) -> NodeState | None:
-    """Return the server whose reset has ended without a database, if its script can take it back.
+    """Return the server whose reset has restored nothing, if its script can take that back.
 
     The step `discard-reset` checks all this again, and also reads the reset's log.
     """
     for state in observation.list_marked(attempt.id, "reset"):
         has_ended = not (state.running_reset or state.is_busy)
         has_new_flag = "reset-flag" in baselines.list_new_reset_signs(attempt, state)
-        has_restored = state.has_database or has_new_flag or "started" in state.markers
+        # A damaged file can leave a part of a database, but RKE2 then exits before its flag.
+        has_exited_early = state.reset_status and "db/reset-flag" not in state.files
+        has_database = state.has_database and not has_exited_early
+        has_restored = has_database or has_new_flag or "started" in state.markers
         if has_ended and not has_restored and "can-discard-reset" in state.markers:
             return state
     return None

@@ -50,6 +50,9 @@ RESET = (
     "touch $H/reset; echo 0 >$H/reset-status; "
     "echo '\"restored snapshot\" restart without --cluster-reset flag now' >$H/reset.log"
 )
+FAILED_RESET = (
+    f"{STOPPED}; touch $H/reset; mv $DB/etcd $DB/etcd-before-one; mkdir $DB/etcd $DB/etcd-old-17"
+)
 PEER = (
     f"{STOPPED}; set_value ROLE peer; touch $H/set-aside; rm -r $DB/etcd; "
     "echo https >config.yaml.d/zzz-restore-server.yaml"
@@ -241,6 +244,23 @@ STEPS = [
     ("delete-node a", STARTED, NOT_STARTED | repeated("deleted-a")),
     ("new-snapshot", f"{STARTED}; {SAVES}", NOT_STARTED | repeated("new-snapshot") | NO_SNAPSHOT),
     ("finish", STARTED, CLOSED | NOT_STARTED | {"rm -r $DB/etcd": "has not joined"}),
+    (
+        "discard-reset",
+        FAILED_RESET,
+        CLOSED
+        | RUNS
+        | RESET_RUNS
+        | {
+            "rm $H/reset": "no reset to take back",
+            STARTED: "no way back",
+            "mkdir -p $DB/etcd/member/wal": "no way back",
+            "echo '\"restored snapshot\"' >$H/reset.log": "no way back",
+            "mkdir -p $DB/etcd/member/wal; echo 0 >$H/reset-status": "no way back",
+            "mkdir -p $DB/etcd/member/wal; echo 1 | tee $H/reset-status >$DB/reset-flag": "no way",
+            "touch $DB/reset-flag": "left reset-flag",
+            "mkdir $DB/etcd-old-17/member": "left etcd-old-17",
+        },
+    ),
     ("cancel", "", CLOSED | HAS_RESET | {STARTED: "no way back"}),
     (
         "undo",
@@ -323,6 +343,19 @@ def test_a_step_refuses(server, step, state, change, reason):
     assert reason in result.stderr.decode()
     assert not list(server.root.rglob("*.part"))
     assert not (server.root / "rke2.log").exists()
+
+
+def test_a_failed_reset_leaves_the_old_token_and_no_password_file_with_another(server):
+    changes = (
+        "touch $H/token-set; echo old >$KEPT/token; mkdir -p data/server/cred",
+        "echo new | tee data/server/token >data/server/cred/passwd",
+    )
+    result = server.run("discard-reset && sh $H/*.sh undo", FAILED_RESET, *changes)
+    assert result.returncode == 0, result.stderr
+    directory = server.root / "data/server"
+    assert (directory / "token").read_text() == "old\n"
+    assert not (directory / "cred/passwd").exists()
+    assert (directory / "db/etcd/member/wal").exists()
 
 
 @pytest.mark.parametrize("server", ["/bin/sh", "/bin/bash"], indirect=True)

@@ -25,9 +25,9 @@ def test_a_reset_that_lost_the_database_gets_no_normal_start(lab):
         assert f"{server}: {SERVER_DIR}/db/etcd-before-{attempt_id}" in stop.text
     assert not lab.step("next", **NORMAL_START).commands
     assert lab.run_shell(FIRST, "systemctl start rke2-server")[0] != 0
-    assert "no way back" in lab.step("abandon").text
+    assert lab.step("abandon").steps == [(FIRST, "discard-reset")]
 
-    # Only the lead's decision leads to a second reset, which cannot be abandoned either.
+    # Only the lead's decision leads to a second reset, which cannot be abandoned.
     assert lab.begin(accepted=WITHOUT_API) == attempt_id
     assert not lab.step("next").commands
     lab.world.faults.reset_outcome = ClusterResetOutcome.SUCCESS

@@ -18,7 +18,10 @@ ORDINARY_NAME: Final = re.compile(
 """Matches what people write, such as `NAS` or `kubernetesmaster01`, but hardly a random text."""
 
 _WORD: Final = re.compile(r"[A-Za-z0-9]+")
-_ABBREVIATION_OR_TIME: Final = re.compile(r"[a-z0-9]{1,7}|\d{10}|\d{8}T\d{6}Z")
+_OTHER_PLAIN_WORD: Final = re.compile(
+    r"[a-z0-9]{1,7}|\d{10}|\d{8}T\d{6}Z|[a-z]{3,14}(?:[A-Z][a-z]{2,14}){1,4}"
+)
+"""Matches an abbreviation, a timestamp, or the name of a field such as `hostPath`."""
 _MIXED_WORD: Final = re.compile(r"(?=.*[A-Z])(?=.*[a-z]).*\d[A-Za-z].*")
 _STRUCTURED_TEXT: Final = re.compile(r"[\n\r{}\"]|:[^\s/][^\s]*@|://.*@")
 """Matches a sign of a document, or of a login with a password."""
@@ -33,7 +36,7 @@ def list_generated_words(text: str) -> list[str]:
         word
         for word in _WORD.findall(text)
         if _MIXED_WORD.fullmatch(word)
-        or not (ORDINARY_NAME.fullmatch(word) or _ABBREVIATION_OR_TIME.fullmatch(word))
+        or not (ORDINARY_NAME.fullmatch(word) or _OTHER_PLAIN_WORD.fullmatch(word))
     ]
 
 

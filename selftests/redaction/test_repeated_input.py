@@ -30,6 +30,9 @@ ERRORS = [
     'metadata.labels: Invalid value: "<@!>": a valid label must be an empty string',
     'Invalid value: core.PodTemplateSpec{<Env:[]core.EnvVar{Value:"@"}>}: field is immutable',
     "- at '/db/login': '<@>' does not match pattern '^[a-z]+$'",
+    "UPGRADE FAILED: execution error at (db/secret.yaml:4:7): <@> is too short for k8sServiceHost",
+    'INSTALLATION FAILED: parse error at (db:1): function "<@>" not defined',
+    'runc create failed: invalid environment variable "MAIL=<@>": contains nul byte',
     "range can't iterate over <@>",
 ]
 """Errors in which `@` stands for a secret, and the text between `<` and `>` must be removed."""
@@ -64,6 +67,8 @@ def test_it_is_also_removed_if_the_error_is_quoted_or_cut(template):
         'exec: "apparmor_parser": executable file not found in $PATH',
         'exec: "/bin/app": stat /bin/app: no such file or directory',
         'spec.replicas: Invalid value: "two": must be an integer',
+        "UPGRADE FAILED: pod coredns-5f7d8c9b6d-x2x4z: ipv4NativeRoutingCIDR is not set",
+        'mapping key "podAnnotations" already defined',
         "failed to get token: connection refused",
         'failed to validate token: Get "https://127.0.0.1:6444/cacerts": EOF',
         "failed to fetch anonymous token: unexpected status: 401",

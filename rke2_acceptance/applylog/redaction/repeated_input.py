@@ -7,7 +7,8 @@ reach the output through a pod's status, its events, its log and the logs of its
 import re
 from typing import Final
 
-from rke2_acceptance.applylog.redaction.rules import build_prefix_rule
+from rke2_acceptance.applylog.redaction.rules import Rule, build_prefix_rule
+from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.inventory.plain_values import is_plain_text
 
 _QUOTE: Final = r"(?P<q>\\{0,15}\")"
@@ -15,6 +16,18 @@ _UP_TO_QUOTE: Final = r"[^\n]+?(?=(?<!\\)(?P=q)|\n|\Z)"
 _NAME: Final = r"[\w./][\w./-]{0,200}+"
 _PROGRAM: Final = rf"(?>{_NAME} |)"
 """Matches the first word of a command line, which is kept because it explains most errors."""
+_LONG_WORD: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z0-9]{10,}+")
+_HASH: Final = re.compile(r"[a-z0-9]{10,12}|[0-9a-f]{40}|[0-9a-f]{64}")
+"""Matches the hash in a pod's name, a part of a UID, a commit or a digest."""
+_WORD_PART: Final = re.compile(r"[kK]8s|[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+")
+_MIN_AVERAGE_PART_LENGTH: Final = 3
+
+
+def _hide_random_word(match: re.Match[str]) -> str:
+    """Hide a word that changes between digits and cases more often than a name does."""
+    word = match[0]
+    is_name = len(word) >= _MIN_AVERAGE_PART_LENGTH * len(_WORD_PART.findall(word))
+    return word if is_name or _HASH.fullmatch(word) else REDACTED_MARKER
 
 
 def _is_plain_value(match: re.Match[str]) -> bool:
@@ -59,6 +72,10 @@ _COMMAND_LINE_RULES: Final = (
     # The kubelet dumps a container that it cannot start, with its arguments and its variables.
     build_prefix_rule(
         r"(&(?:Ephemeral)?Container\{)(?!…)[\s\S]+?(?=\} start failed|\Z)", "container"
+    ),
+    build_prefix_rule(
+        rf"(invalid environment variable {_QUOTE}\w{{0,200}}+=){_UP_TO_QUOTE}",
+        "invalid environment variable",
     ),
     # Python's errors for a subprocess, in case a test logs one or gives it as a reason to skip.
     build_prefix_rule(
@@ -121,6 +138,15 @@ _HELM_RULES: Final = (
         r"((?:range can't iterate over|can't give argument to non-function) )[^\n]++",
         "can't ",
         is_harmless=_is_plain_value,
+    ),
+    # A chart's templates and the API server can put a value anywhere into the other errors.
+    Rule(
+        re.compile(
+            r"(?:(?:INSTALLATION|UPGRADE) FAILED: |Error: (?:failed to parse /|template: "
+            r"|execution error at |parse error at |YAML parse error on |values don't meet ))[^\n]++"
+        ),
+        lambda error: _LONG_WORD.sub(_hide_random_word, error[0]),
+        (" failed: ", "error: "),
     ),
 )
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 _MAX_REPLY_LENGTH: Final = 512 * 1024
 """Redaction takes seconds per megabyte, and the evidence keeps no more than this either."""
 _MAX_VALUE_LENGTH: Final = 4096
+_MAX_TOKEN_LENGTH: Final = 256
 _MAX_WORD_LENGTH: Final = 12
 _MAX_SECRET_FILE_LINES: Final = 5
 _QUOTES: Final = "\"' \t\r\n"
@@ -92,6 +93,9 @@ def _register(value: str, redactor: Redactor) -> None:
     if len(value) < MIN_SECRET_LENGTH or _is_ordinary(value):
         return
     redactor.add_secret(value)
+    if len(value) > _MAX_TOKEN_LENGTH:
+        # An encoded key has dozens of such words, and each one makes redaction slower.
+        return
     # The other words may also be part of a node's or a snapshot's name, which must stay readable.
     for word in list_generated_words(value):
         if len(word) >= MIN_SECRET_LENGTH:

@@ -128,7 +128,7 @@ class Rule(NamedTuple):
     """
 
     pattern: re.Pattern[str]
-    replacement: str
+    replacement: str | Callable[[re.Match[str]], str]
     keywords: tuple[str, ...] = ("",)
     is_harmless: Callable[[re.Match[str]], bool] | None = None
 

@@ -91,7 +91,8 @@ def test_a_server_that_is_off_must_be_silent_and_must_rejoin(lab):
     assert "--off=" in lab.before().failures["nodes"]
     lab.begin(**options)
     assert not lab.advance().failures
-    assert list(lab.step("after").failures) == ["complete"]
+    after = lab.step("after")
+    assert list(after.failures) == ["complete"], after.text
     lab.world.hosts[THIRD].link = LinkState.UP
     assert "declared off, but answers" in lab.step("next").failures["action"]
     lab.obey(lab.step("next", back=(THIRD,)))
@@ -233,6 +234,10 @@ def test_the_lead_may_start_a_fully_restored_server_and_a_failed_rejoin_stops(la
     lab.obey(lab.step("next", **choice))
     assert f"until {SECOND} is a voting member" in lab.advance().failures["action"]
     lab.set_limits(peer_rejoin=-1.0)
+    # The join may be waiting for the platform, so that is restarted before the STOP.
+    restart = lab.step("next")
+    assert restart.steps == [(FIRST, "refresh"), (AGENT, "refresh")]
+    lab.obey(restart)
     assert "4. escalate" in lab.step("next").text
     assert lab.world.hosts[THIRD].processes == {"kube-proxy"}
 
@@ -271,7 +276,9 @@ def test_an_unreachable_agent_blocks_only_the_completion(lab):
     assert "nodes" in lab.before(is_rollback=True).failures
     lab.begin()
     assert lab.advance().headline == "No action is left."
-    assert list(lab.step("after").failures) == ["complete"]
+    failures = lab.step("after").failures
+    assert list(failures) == ["complete", "workloads"]
+    assert f"{AGENT} is NotReady" in failures["workloads"]
     lab.call(setattr, lab.world.hosts[AGENT], "link", LinkState.UP)
     assert "has not been restarted" in lab.step("after").failures["complete"]
     lab.finish()

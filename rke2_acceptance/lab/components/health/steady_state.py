@@ -9,13 +9,13 @@ from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
 from rke2_acceptance.lab.components.etcd.stored_objects import hash_token
+from rke2_acceptance.lab.components.nodes.controllers import LEADER_LEASES
 from rke2_acceptance.lab.components.restore.snapshots import build_snapshot_of
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
 _SIZE_OF_FILE: Final = "filled in when the object is read"
-_LEADER_LEASES: Final = ("kube-scheduler", "kube-controller-manager")
 _KUBE_VIP_LEASE: Final = "plndr-cp-lock"
 
 _PROC_FILES: Final = {
@@ -88,7 +88,7 @@ def populate_unlisted_node(world: World, name: str, model: str, *, is_server: bo
 def _add_leader_leases(world: World) -> None:
     """Add the Leases of the scheduler, the controller manager and kube-vip, and renew them."""
     leader = world.hosts[world.layout.api_servers[0].name]
-    for name in _LEADER_LEASES:
+    for name in LEADER_LEASES:
         holder = f"{leader.name}_{world.seed.derive_uuid(name)}"
         _put_object(world, "Lease", f"kube-system/{name}", spec={"holderIdentity": holder})
     if world.layout.has(Part.KUBE_VIP):
@@ -99,7 +99,7 @@ def _add_leader_leases(world: World) -> None:
 
     def renew(item: dict[str, Any]) -> None:
         name, spec = item["metadata"]["name"], item.get("spec", {})
-        if name in _LEADER_LEASES:
+        if name in LEADER_LEASES:
             spec.setdefault("renewTime", objects.format_micro_timestamp(world.now(leader)))
         elif name == _KUBE_VIP_LEASE:
             holders = world.list_vip_holders()

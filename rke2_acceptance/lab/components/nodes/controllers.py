@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.host import Host
     from rke2_acceptance.lab.model.world import World
 
+LEADER_LEASES = ("kube-scheduler", "kube-controller-manager")
 # This is the age of the last heartbeat of a kubelet that has not run since the lab started.
 _DEFAULT_HEARTBEAT_AGE = timedelta(minutes=20)
 # kubelet's nodeStatusReportFrequency: an unchanged status is written every five minutes.
@@ -28,7 +29,14 @@ _KUBELET_CONDITIONS = frozenset({"MemoryPressure", "DiskPressure", "PIDPressure"
 
 def register_heartbeat_views(world: World, store: ObjectStore) -> None:
     """Install read hooks that give the store's Leases and Nodes current heartbeat times."""
-    store.read_hooks["Lease"] = lambda item: _set_lease_renew_time(world, item)
+
+    def renew(lease: KubeObject) -> None:
+        if store is not world.objects and lease["metadata"]["name"] in LEADER_LEASES:
+            _renew_restored_leader_lease(world, lease)
+        else:
+            _set_lease_renew_time(world, lease)
+
+    store.read_hooks["Lease"] = renew
     store.read_hooks["Node"] = lambda item: _set_heartbeat_times(world, item)
 
 
@@ -43,6 +51,19 @@ def get_last_heartbeat_time(world: World, host: Host, interval: timedelta) -> da
     phase = world.seed.derive_integer("rhythm", host.name) % 1000 / 1000 * interval
     since = (now - datetime.fromtimestamp(0, UTC) - phase) % interval
     return max(now - since, host.kubelet_started_at or now - since)
+
+
+def _renew_restored_leader_lease(world: World, lease: KubeObject) -> None:
+    """Let a running server take a Lease from a snapshot, unless a scenario has set its time."""
+    name = lease["metadata"]["name"]
+    original = world.objects.peek("Lease", "kube-system", name) or {}
+    candidates = (host for host in world.control_planes if host.is_kubelet_reporting)
+    leader = next((host for host in candidates if name in host.processes), None)
+    if "renewTime" in original.get("spec", {}):
+        lease["spec"] = dict(original["spec"])
+    elif leader:
+        lease["spec"]["holderIdentity"] = f"{leader.name}_{world.seed.derive_uuid(name)}"
+        lease["spec"]["renewTime"] = format_micro_timestamp(world.now(leader))
 
 
 def _set_lease_renew_time(world: World, lease: KubeObject) -> None:

@@ -18,6 +18,7 @@ ERRORS = [
     'Exec lifecycle hook ([sh <-c login @>]) for Container "app" failed',
     "command 'sh <-c login @>' exited with 1: ",
     'Liveness probe failed: command "login <@>" timed out',
+    'Liveness probe failed: command timed out: "login <@>" timed out after 1s',
     '"ExecSync cmd from runtime service failed" containerID="ab" cmd=[<"login","@">]',
     "container &Container{<Name:app,Command:[login @],Env:[]EnvVar{},>} start failed in pod a",
     "Command '['vault', <'@']>' returned non-zero exit status 2.",

@@ -65,6 +65,10 @@ _COMMAND_LINE_RULES: Final = (
         " timed out",
     ),
     build_prefix_rule(
+        rf"(command timed out: {_QUOTE}(?!{_NAME}(?P=q)){_PROGRAM}){_UP_TO_QUOTE}",
+        "command timed out: ",
+    ),
+    build_prefix_rule(
         r"( (?:cmd|execCommand)=\[)(?!redacted)[^\n]+?(?=\](?: \w+=|\n|\Z)|\n|\Z)",
         "cmd",
         "execcommand",

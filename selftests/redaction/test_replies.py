@@ -74,6 +74,12 @@ def test_the_rest_of_a_reply_stays_readable():
         "tail -n +2 /var/lib/rancher/rke2/server/tls/server-ca.key",
         "awk '/^token/ {print $2}' /etc/rancher/rke2/config.yaml",
         "kubectl get secret db -o jsonpath={.data.password} | base64 -d",
+        "kubectl -n shop get secret db -o jsonpath={.data.dsn}",
+        "kubectl get secrets db -o json | jq -r .data.url",
+        "cat -- /etc/app/token.txt",
+        "cd /etc/app && head -n 1 password",
+        "printenv RKE2_TOKEN",
+        'echo "${AWS_SECRET_ACCESS_KEY}"',
         "test -f /etc/rancher/node/password && cat /etc/rancher/node/password",
     ],
 )
@@ -93,6 +99,9 @@ def test_a_command_that_reads_a_secret_is_recognized(command):
         "cat -- /etc/rancher/rke2/config.yaml",
         "cat /var/lib/rancher/rke2/server/tls/server-ca.crt",
         "kubectl get secrets -A",
+        "kubectl get secret db -o jsonpath={.metadata.name}",
+        "cat /etc/ssh/sshd_config | grep password",
+        "echo $PATH",
         "rke2 secrets-encrypt status",
     ],
 )

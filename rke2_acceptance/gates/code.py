@@ -25,7 +25,12 @@ def find_decorated_function(tree: ast.Module, line: int) -> Function | None:
 
 def has_body(function: Function) -> bool:
     """Return whether the function runs any statement that could make it fail."""
-    for statement in function.body:
+    return _can_fail(function.body)
+
+
+def _can_fail(statements: Iterable[ast.stmt]) -> bool:
+    """Return whether a block has more than placeholders, imports and definitions."""
+    for statement in statements:
         match statement:
             case ast.Return(value=None | ast.Constant(value=None)):
                 return False
@@ -33,9 +38,31 @@ def has_body(function: Function) -> bool:
                 continue
             case ast.FunctionDef(decorator_list=[]) | ast.AsyncFunctionDef(decorator_list=[]):
                 continue
+            case ast.With(items=[ast.withitem(ast.Call(func=ast.Attribute(attr="sudo")))]):
+                if not _can_fail(statement.body):
+                    continue
         if not _does_nothing(statement):
             return True
     return False
+
+
+def find_tuple_assertion(function: Function) -> ast.Assert | None:
+    """Return the first `assert (condition, message)`, which is true whatever its condition is."""
+    for node in ast.walk(function):
+        match node:
+            case ast.Assert(test=ast.Tuple(elts=[_, *_])):
+                return node
+    return None
+
+
+def list_imported_modules(tree: ast.Module) -> set[str]:
+    """Return each part of the names that the module imports, such as `a` and `b` for `a.b`."""
+    names: list[str] = []
+    for node in ast.walk(tree):
+        match node:
+            case ast.alias(name=name) | ast.ImportFrom(module=str(name)):
+                names += name.split(".")
+    return set(names)
 
 
 def is_generator(function: Function) -> bool:

@@ -19,7 +19,7 @@ from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
 DIGEST: Final = pytest.StashKey[str]()
 """The digest of the code of a user's gate."""
@@ -30,7 +30,9 @@ def inspect_gates(items: Iterable[pytest.Item]) -> None:
     """Inspect the gates' tests now, because their files may be edited during a long run."""
     parse = cache(_parse_file)
     index_file = cache(lambda path: code.index_definitions([parse(path)]))
-    index_helpers = cache(lambda root: code.index_definitions(map(parse, _list_helpers(root))))
+    index_helpers = cache(
+        lambda root: code.index_definitions(map(parse, _list_helpers(root, parse)))
+    )
     for item in items:
         gate = get_gate(item)
         if gate is None or not isinstance(item, pytest.Function):
@@ -62,7 +64,7 @@ def require_body(item: pytest.Item) -> None:
 
 
 def _check_body(function: code.Function, location: str) -> Finding | None:
-    """Return a finding if a call of the test would run no statement of it, or else None."""
+    """Return a finding if a call of the test would check nothing, or else None."""
     if not code.has_body(function):
         hint = Fix("write its assertions, or have it take `statement` to make it a sign-off")
         return Finding(f"the test at {location} has no body, so it checks nothing", hint=hint)
@@ -70,6 +72,10 @@ def _check_body(function: code.Function, location: str) -> Finding | None:
     if code.is_generator(function):
         hint = Fix("move the `yield` to a fixture")
         return Finding(f"the test at {location} is a generator, so its body never runs", hint=hint)
+    if assertion := code.find_tuple_assertion(function):
+        observed = f"the test at {location} asserts a tuple, which is always true"
+        hint = Fix(f"remove the outer parentheses of the `assert` in line {assertion.lineno}")
+        return Finding(observed, hint=hint)
     return None
 
 
@@ -79,9 +85,11 @@ def _find_root(item: pytest.Item) -> Path:
     return next(filter(item.path.is_relative_to, directories), item.path.parent)
 
 
-def _list_helpers(root: Path) -> list[Path]:
-    """Return the helper modules and the `conftest.py` files below a directory."""
-    return [path for path in list_python_files(root) if not path.name.startswith("test_")]
+def _list_helpers(root: Path, parse: Callable[[Path], ast.Module]) -> list[Path]:
+    """Return the Python files below a directory, except for test files that no file imports."""
+    paths = list_python_files(root)
+    imported = {name for path in paths for name in code.list_imported_modules(parse(path))}
+    return [path for path in paths if not path.name.startswith("test_") or path.stem in imported]
 
 
 def _parse_file(path: Path) -> ast.Module:

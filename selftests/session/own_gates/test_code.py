@@ -5,6 +5,7 @@ import ast
 import pytest
 
 from rke2_acceptance.gates import code
+from rke2_acceptance.session.own_gates import inspection
 
 HELPER = """
 def read_mode(host):
@@ -77,6 +78,9 @@ def test_the_test_and_its_constants_fixtures_and_helpers_change_the_digest(old, 
         ("return None; assert False", False),
         ("import os", False),
         ("async def check(): assert False", False),
+        ("with host.sudo(): pass", False),
+        ("with host.sudo(): assert host", True),
+        ("with connect(): pass", True),
         ("assert host", True),
         ("pass; check(); return", True),
         ("return check()", True),
@@ -92,3 +96,28 @@ def test_which_tests_have_a_body(body, expected):
 )
 def test_which_tests_are_generators(body, expected):
     assert code.is_generator(ast.parse(f"def test():\n    {body}").body[0]) is expected
+
+
+@pytest.mark.parametrize(
+    ("body", "is_refused"),
+    [
+        ('assert (size == 3, "wrong size")', True),
+        ('assert size == 3, "wrong size"', False),
+        ("assert (size, 1) == (3, 1)", False),
+    ],
+)
+def test_an_assertion_of_a_tuple_is_refused(body, is_refused):
+    function = ast.parse(f"def test():\n    {body}").body[0]
+    problem = inspection._check_body(function, "test_a.py:1")
+    assert ("always true" in (problem or "")) is is_refused
+
+
+@pytest.mark.parametrize(
+    "statement", ["from test_b import LIMIT", "import runbook.test_b", "from . import test_b"]
+)
+def test_a_test_file_counts_as_a_helper_if_it_is_imported(tmp_path, statement):
+    (tmp_path / "test_a.py").write_text(statement)
+    (tmp_path / "test_b.py").write_text("LIMIT = 3")
+    (tmp_path / "conftest.py").touch()
+    helpers = inspection._list_helpers(tmp_path, inspection._parse_file)
+    assert [path.name for path in helpers] == ["conftest.py", "test_b.py"]

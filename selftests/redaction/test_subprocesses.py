@@ -5,7 +5,10 @@ from subprocess import call
 
 import pytest
 
+from rke2_acceptance.api import InconclusiveError
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
+from rke2_acceptance.session.checks.subprocesses import remember_failed_processes
+from rke2_acceptance.session.outcomes import format_error
 
 
 def raise_error():
@@ -44,6 +47,10 @@ def start_missing_program():
     subprocess.run(["/missing/login", "Vb6nWq38zxCvk"], check=True)
 
 
+def forget_shell():
+    subprocess.run("/missing/login --pin Vb6nWq38zxCvk", check=True)
+
+
 @pytest.mark.parametrize(
     ("test", "expected"),
     [
@@ -55,6 +62,7 @@ def start_missing_program():
         (wrap_error, "`false` exited with status 1"),
         (assert_call, "assert 1 == 0"),
         (start_missing_program, "No such file or directory: '/missing/login'"),
+        (forget_shell, "No such file or directory: '/missing/login "),
     ],
 )
 def test_the_message_has_no_argument_and_no_output(test, expected):
@@ -64,3 +72,16 @@ def test_the_message_has_no_argument_and_no_output(test, expected):
     assert expected in message
     assert "test_subprocesses.py:" in message
     assert "Vb6nWq" not in message
+
+
+@pytest.mark.parametrize("error_type", [AssertionError, InconclusiveError, pytest.skip.Exception])
+@pytest.mark.parametrize(("status", "is_shown"), [(0, True), (1, False)])
+def test_the_output_of_a_failure_is_hidden_if_a_helper_returned_only_that(
+    error_type, status, is_shown
+):
+    with remember_failed_processes():
+        output = subprocess.getoutput(f"printf %s%s marmalade orchid; exit {status}")
+        message = format_error(error_type(f"no access: {output}"), is_custom=True)
+    assert "no access:" in message
+    assert (output in message) is is_shown
+    assert output in format_error(error_type(output), is_custom=True)

@@ -28,7 +28,7 @@ def format_custom_check_error(error: BaseException) -> str:
         not in INTERNAL_PACKAGES | sys.stdlib_module_names
     ]
     processes = subprocesses.find_processes(error)
-    message = subprocesses.hide_processes(_describe_error(error), processes)
+    message = subprocesses.hide_in_message(_describe_error(error), error)
     # The source code and pytest's "where" lines would show the arguments of a subprocess.
     shows_source = not processes and not any(
         subprocesses.starts_subprocess(frame) for frame, _ in frames[-1:]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.session.checks import error_messages, execution
+from rke2_acceptance.session.checks import error_messages, execution, subprocesses
 from rke2_acceptance.session.marks import CUSTOM_CHECK
 from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
 from rke2_acceptance.session.state import RUN
@@ -43,7 +43,7 @@ def pytest_runtest_makereport(
         report.outcome = "failed"
         _set_error(call, query_error)
     else:
-        reason = _format_skip_reason(error, xfail_reason)
+        reason = subprocesses.hide_in_message(_format_skip_reason(error, xfail_reason), error)
         allowed = item.config.option.rke2_allow_skips and item.stash[CUSTOM_CHECK].deferrable
         _set_error(call, SkippedError(reason, allowed=allowed))
         report.longrepr = (str(item.path), 0, reason)

@@ -8,13 +8,17 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+import sys
 import traceback
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+import pytest
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
     from types import FrameType
 
 Process: TypeAlias = (
@@ -25,11 +29,35 @@ _ERROR_TYPES: Final = (subprocess.CalledProcessError, subprocess.TimeoutExpired)
 _PROCESS_TYPES: Final = (*_ERROR_TYPES, subprocess.CompletedProcess, subprocess.Popen)
 _PROGRAM: Final = re.compile(r"[\w./+-]{1,200}")
 _SHELL_FUNCTIONS: Final = frozenset({"system", "popen"})
+_failed_processes: list[Process] = []
+"""The subprocesses of the current test that have failed."""
+
+
+@contextmanager
+def remember_failed_processes() -> Iterator[None]:
+    """Remember a test's failed subprocesses, because a helper may return only their output."""
+    original = subprocess.Popen.communicate
+
+    def communicate(process: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> tuple[Any, Any]:
+        stdout, stderr = original(process, *args, **kwargs)
+        callers = (_get_package(frame) for frame, _ in traceback.walk_stack(sys._getframe(1)))
+        caller = next((package for package in callers if package != "subprocess"), "")
+        if process.returncode and caller != "rke2_acceptance":
+            result = subprocess.CompletedProcess(process.args, process.returncode, stdout, stderr)
+            _failed_processes.append(result)
+        return stdout, stderr
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(subprocess.Popen, "communicate", communicate)
+        try:
+            yield
+        finally:
+            _failed_processes.clear()
 
 
 def find_processes(error: BaseException) -> list[Process]:
-    """Return the subprocesses that an error or its causes are about, or that their frames hold."""
-    candidates: list[object] = []
+    """Return the test's failed subprocesses, and those in the error, its causes or their frames."""
+    candidates: list[object] = [*_failed_processes]
     cause: BaseException | None = error
     while cause is not None and not any(cause is other for other in candidates):
         candidates.append(cause)
@@ -40,6 +68,20 @@ def find_processes(error: BaseException) -> list[Process]:
         cause = cause.__cause__ or cause.__context__
     processes = {id(value): value for value in candidates if isinstance(value, _PROCESS_TYPES)}
     return list(processes.values())
+
+
+def hide_in_message(message: str, error: BaseException) -> str:
+    """Return the error's message without the arguments and the output of any subprocess."""
+    cleaned = hide_processes(message, find_processes(error))
+    frames = traceback.walk_tb(error.__traceback__)
+    if isinstance(error, OSError) and any(
+        _get_package(frame) == "subprocess" for frame, _ in frames
+    ):
+        # Without `shell=True`, Python takes a whole command line for the name of the program.
+        arguments = _decode(error.filename).partition(" ")[2]
+        cleaned = REDACTOR.hide_texts(cleaned, [arguments])
+    # A message that is a finding keeps its code and its advice if nothing was removed.
+    return message if cleaned == message else cleaned
 
 
 def starts_subprocess(frame: FrameType) -> bool:

@@ -16,6 +16,7 @@ from _pytest.junitxml import xml_key
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, is_secret_field
 from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
+from rke2_acceptance.session.checks.subprocesses import remember_failed_processes
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.output.sanitize import RedactedStream, sanitize_output
 from rke2_acceptance.session.state import CLUSTER
@@ -60,11 +61,11 @@ class _RedactionPlugin:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, Any, Any]:
-        """Disable pytest's truncation of assertion messages for the tests of users."""
+        """Keep a user's assertion messages whole and watch their subprocesses, for redaction."""
         gate = get_gate(item)
         if gate and not gate.is_user_code:
             return (yield)
-        with _disable_assertion_truncation(self._config):
+        with _disable_assertion_truncation(self._config), remember_failed_processes():
             return (yield)
 
     @pytest.hookimpl(tryfirst=True)

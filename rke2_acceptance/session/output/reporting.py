@@ -40,7 +40,10 @@ def annotate_report(
         )
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
-        report.longrepr = (path, (line or 0) + 1, sanitize_output(report.longrepr[2]))
+        reason = report.longrepr[2]
+        if error := attempt.errors.get(report.when):
+            reason = subprocesses.hide_in_message(reason, error)
+        report.longrepr = (path, (line or 0) + 1, sanitize_output(reason))
     if attempt.errors and attempt.gate.is_user_code:
         _drop_output_of_failed_processes(report, attempt)
     vars(report)["rke2_verdict"] = verdict

@@ -123,14 +123,17 @@ def _verify_repair_closes_roll(workstation: Workstation) -> None:
 
 
 def _verify_only_metadata_was_read(workstation: Workstation) -> None:
-    """Require that each response about Helm's records in the evidence is a list of metadata."""
+    """Require that each response about Helm's records in the evidence is a list of metadata.
+
+    A health run logs no body of a successful request, but the roll's gates log the same request's.
+    """
     responses = [
         entry
         for log in workstation.directory.glob("**/apply-log.jsonl")
         for line in log.read_text().splitlines()
         for entry in json.loads(line).get("evidence", ())
         if "owner%3Dhelm" in entry.get("request", "") or "sh.helm" in entry.get("request", "")
-        if entry["status"] == HTTPStatus.OK
+        if entry["status"] == HTTPStatus.OK and entry["body"]
     ]
     unexpected = [
         entry["request"]

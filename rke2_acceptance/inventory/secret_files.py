@@ -34,7 +34,7 @@ SECRET_FILE_OPTIONS: Final = {
     "--token-file": SecretFile("token"),
     "--sudo-password-file": SecretFile("password"),
     # Its loader explains a missing file, and the lab brings its own.
-    "--kubeconfig": SecretFile("credentials", is_required=False),
+    "--kubeconfig": SecretFile("kubeconfig", is_required=False),
     # A webhook that cannot be notified must not keep the cluster from being checked.
     "--webhook-file": SecretFile("URL", is_required=False),
 }

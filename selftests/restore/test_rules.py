@@ -497,6 +497,14 @@ def test_after_waits_for_broken_workloads_but_not_for_counts_of_restarts(at, mon
     assert set(at("done").check(after.check_workloads).splitlines()) == {"is down"}
 
 
+def test_after_checks_the_leaders_and_names_stranded_pods_while_a_server_is_off(at, monkeypatch):
+    monkeypatch.setattr(after.registry, "run_health_check", lambda ctx: [Finding(ctx.check)])
+    text = at("done").off(SECOND, THIRD, AGENT, OTHER_AGENT).check(after.check_workloads)
+    assert "H18" in text.splitlines()
+    assert "rke2-coredns: has pods that are stranded on nodes that are off" in text
+    assert "delete pod" in text
+
+
 def test_a_step_that_was_undone_is_repeated_after_the_reset_too(at):
     assert at("second").node(THIRD, has_listeners=True).next() == f"stop {THIRD}"
     assert at("second").settings(THIRD, has_server_drop_in=False).next() == f"set-server {THIRD}"

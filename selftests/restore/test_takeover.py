@@ -129,7 +129,7 @@ def test_a_takeover_with_the_api_down_asks_for_nothing_but_the_same_nodes(lab):
     lab.cluster = cluster
     assert "quorum" in lab.before(replaced={attempt_id: "a new restore asks again"}).failures
     assert lab.begin() == attempt_id
-    assert lab.step("next").headline == f"Step 7 of about 13: Lift the guard and start {FIRST}."
+    assert lab.step("next").headline == f"Step 7 of about 12: Lift the guard and start {FIRST}."
 
 
 @pytest.mark.parametrize(

@@ -90,3 +90,11 @@ def test_a_refused_value_is_no_name_and_no_key_of_the_monitoring_state(target, t
 def test_a_refused_run_finds_the_state_of_the_last_run_with_the_same_options(tmp_path):
     save_state(tmp_path, MonitoringState("prod", "api:kube.yaml:"))
     assert load_state(tmp_path, None, "api:kube.yaml:").cluster == "prod"
+
+
+def test_the_launchers_cache_option_does_not_hide_the_working_directory(tmp_path):
+    directory = tmp_path / "tmp.Zq7vKd93Hn"
+    directory.mkdir()
+    message = f"Run on this workstation:\n  bash {directory}/download.sh"
+    arguments = [f"--override-ini=cache_dir={directory}/.pytest_cache"]
+    assert hide_refused_values(message, arguments) == message

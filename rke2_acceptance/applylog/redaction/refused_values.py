@@ -58,6 +58,9 @@ def _find_private_arguments(arguments: Sequence[str]) -> Iterator[tuple[str, str
         elif not _OPTION.fullmatch(previous):
             option = "an argument"
         option = option.replace("--rke2-", "--")
+        if option == "--override-ini":
+            # The launcher sets this to a path in the working directory, which can have any name.
+            value = value.removeprefix("cache_dir=")
         is_plain = is_plain_path(value) if option in SECRET_FILE_OPTIONS else is_plain_value(value)
         if not is_plain:
             yield option, value

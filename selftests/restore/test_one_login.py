@@ -90,7 +90,8 @@ def test_before_passes_at_the_second_call_and_a_colleague_takes_over(operator):
 def test_the_survivors_data_is_offered_before_a_snapshot_and_can_be_taken_over(operator):
     snapshot = operator.save_snapshot()
     operator.lab.plant({"node-dead": "server-1"}, {"node-dead": "server-3"})
-    refusal = operator.start("restore", "before")
+    refusal = operator.start("restore", "before", "--operator=u7f3k29xq1")
+    assert "--operator=u7f3k29xq1" in refusal.screen
     advice = " ".join(refusal.screen.split())
     assert advice.index("members back") < advice.index("--keep-data") < advice.index(snapshot)
     passed = operator.follow(refusal)

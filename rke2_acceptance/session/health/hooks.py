@@ -83,7 +83,8 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     except pytest.UsageError as error:
         from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE, is_caused_by_full_disk
 
-        if invocation.is_explicit_suite_run(config) or invocation.find_inventory(config):
+        is_suite_run = invocation.is_explicit_suite_run(config) or invocation.find_inventory(config)
+        if is_suite_run and not isinstance(error, invocation.IncompleteCommandError):
             from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
 
             arguments = config.invocation_params.args

@@ -11,8 +11,6 @@ import shlex
 import textwrap
 from typing import TYPE_CHECKING, Final
 
-import pytest
-
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.inventory.installation import COMMAND_NAME
@@ -23,6 +21,7 @@ from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.observation import RestoreObserver
 from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource, list_numbered_paths
 from rke2_acceptance.restore.survivors import list_servers_with_quorum, list_survivors
+from rke2_acceptance.session.arguments.invocation import IncompleteCommandError
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.restore import target
@@ -32,6 +31,8 @@ from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    import pytest
 
     from rke2_acceptance.restore.context import RestoreRequest
     from rke2_acceptance.restore.state import AttemptRecord, NodeState
@@ -62,7 +63,7 @@ def require_ready_to_begin(
         message = _Guidance(config, request, get_shared_client(config, live)).format(stored)
     finally:
         live.clear()
-    raise pytest.UsageError(message)
+    raise IncompleteCommandError(message)
 
 
 def _needs_confirmation(request: RestoreRequest, stored: StoredDraft) -> bool:

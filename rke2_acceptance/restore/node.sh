@@ -311,7 +311,11 @@ step_reset() {
     # The reset overwrites the token, without which the old database cannot be used.
     if [ -e "$DATA_DIR/server/token" ]; then
         write_file "$KEPT/token" <"$DATA_DIR/server/token" || exit
+    else
+        # With only a `token-file` in its settings, RKE2 still requires this file, and rewrites it.
+        write_file "$DATA_DIR/server/token" </dev/null || exit
     fi
+    [ -e "$DATA_DIR/server/tls/server-ca.crt" ] || mark had-no-keys
     # A damaged database or a tombstone can block the reset, which still needs a directory to move.
     move_database
     # This tells the suite that the script has the step discard-reset, which older ones lack.
@@ -517,6 +521,11 @@ step_discard_reset() {
             mv -T --backup=numbered "$DATA_DIR/server/db/$NAME" "$DISCARDED/$NAME" || exit
     done
     [ ! -e "$KEPT/token" ] || write_file "$DATA_DIR/server/token" <"$KEPT/token" || exit
+    [ -s "$DATA_DIR/server/token" ] || rm -f "$DATA_DIR/server/token"
+    # RKE2 first creates the keys that a wiped server lacks. With those, it could not join again.
+    for NAME in tls cred token; do
+        ! has had-no-keys || [ ! -e "$DATA_DIR/server/$NAME" ] || keep_file "$NAME" || exit
+    done
     # The reset may have put the snapshot's token into this file. RKE2 gets it from etcd again.
     ! has token-set || [ ! -e "$DATA_DIR/server/cred/passwd" ] || keep_file cred/passwd || exit
     rm -f "$HERE/reset.env"

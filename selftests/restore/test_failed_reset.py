@@ -12,7 +12,7 @@ from rke2_acceptance.restore.attempt import Attempt, Baseline
 from rke2_acceptance.restore.state import AttemptRecord, HistoryEntry, NodeState, Observation
 from rke2_acceptance.restore.way_back import choose_way_back
 from selftests.health.harness import load_example
-from selftests.restore.harness import FIRST, SERVER_DIR
+from selftests.restore.harness import FIRST, SECOND, SERVER_DIR, WITHOUT_API
 
 CLUSTER = load_example("load-balancer")
 SERVER, PEER = CLUSTER.control_planes[:2]
@@ -77,3 +77,11 @@ def test_a_colleague_brings_the_old_cluster_back_and_may_restore_again(lab):
     assert lab.step("status").observation.nodes[FIRST].members == members
     assert "etcd-old-" in lab.on(FIRST, f"ls {SERVER_DIR}/db/failed-reset-{attempt_id}")
     assert lab.begin() != attempt_id
+
+
+def test_the_reset_does_not_fail_on_a_server_that_has_lost_its_token_file(lab):
+    lab.destroy_data(FIRST, SECOND)
+    lab.on(FIRST, f"rm {SERVER_DIR}/token")
+    lab.pass_time()
+    lab.begin(accepted=WITHOUT_API)
+    assert lab.advance("start").steps == [(FIRST, "start")]

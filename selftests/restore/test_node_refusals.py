@@ -358,6 +358,14 @@ def test_a_failed_reset_leaves_the_old_token_and_no_password_file_with_another(s
     assert (directory / "db/etcd/member/wal").exists()
 
 
+def test_a_failed_reset_leaves_a_wiped_server_none_of_the_keys_that_it_created(server):
+    changes = ("touch $H/had-no-keys", "mkdir -p data/server/tls data/server/cred")
+    result = server.run("discard-reset", FAILED_RESET, *changes)
+    assert result.returncode == 0, result.stderr
+    assert not (server.root / "data/server/tls").exists()
+    assert not (server.root / "data/server/cred").exists()
+
+
 @pytest.mark.parametrize("server", ["/bin/sh", "/bin/bash"], indirect=True)
 def test_stop_ends_only_the_control_plane_and_etcd_last(server):
     server.add_container("a-etcd", "kube-system/etcd-NODE")

@@ -99,6 +99,7 @@ class _Restore:
 
     def list_decisions(self) -> Iterator[Decision | None]:
         """Yield the decision for each step of the restore, in order."""
+        yield build_stop(survivors.check_lost_servers_stay_lost(self.attempt, self.observation))
         yield build_stop(conditions.check_nodes_accounted_for(self.observation))
         yield build_stop(conditions.check_no_other_attempt(self.attempt, self.observation))
         yield build_stop(self._check_attempt_can_continue())

@@ -142,6 +142,18 @@ def _choose_server(ctx: RestoreContext) -> str:
 def _describe_unreadable(ctx: RestoreContext, name: str) -> Finding:
     """Return the finding about a server whose database is missing or cannot be read."""
     reason = ctx.observation.unreadable_databases.get(name)
+    state = ctx.observation.nodes.get(name)
+    is_reset = state and state.is_held and ctx.observation.list_marked(state.record.id, "reset")
+    if state and is_reset and f"db/etcd-before-{state.record.id}/member/wal" in state.files:
+        hint = (
+            "if its reset has restored nothing, run `rke2-acceptance restore abandon`, "
+            "which brings that database back, and then this command without --replace"
+        )
+        stored = ctx.run.workspace.load()
+        if stored and stored.keeps_data and stored.id == state.record.id:
+            hint += f"\n{survivors.format_copy_hint(stored)}"
+        observed = f"the restore {state.record.id} has set its database aside"
+        return Finding(observed, where=name, details=[reason] if reason else [], hint=hint)
     observed = f"its database cannot be read: {reason}" if reason else "it has no database"
     return _add_alternatives(ctx, Finding(observed, where=name), name)
 

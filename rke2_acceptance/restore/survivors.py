@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.queries.findings import Finding, Level
@@ -80,6 +81,23 @@ def check_quorum_stays_lost(attempt: Attempt, observation: Observation) -> Itera
         )
 
 
+def check_lost_servers_stay_lost(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
+    """Yield a finding if a server that was given up answers again before the reset.
+
+    Powering it off, as for a snapshot, would lose whatever a new quorum has written since the copy.
+    """
+    names = sorted(observation.answering.keys() - attempt.destroyed.keys())
+    has_reset = attempt.has_reset or observation.list_marked(attempt.id, "reset")
+    if attempt.keeps_data and names and not has_reset:
+        options = " ".join(f"--back={name}" for name in names)
+        yield Finding(
+            f"etcd may have regained its quorum, because {', '.join(names)} can be reached again",
+            details=[f"the copy of {attempt.server}'s database lacks whatever is written now"],
+            hint=f"to lose no write, run `rke2-acceptance restore abandon {options}`\n"
+            "if etcd has no quorum even then, begin again with `restore before --keep-data`",
+        )
+
+
 def check_member_is_voter(observation: Observation, name: str) -> Iterator[Finding]:
     """Yield a finding if the server's member was removed from its cluster, or is a learner."""
     state = observation.nodes[name]
@@ -129,6 +147,15 @@ def is_comparison_due(attempt: Attempt, observation: Observation) -> bool:
     return attempt.keeps_data and has_stopped and not observation.list_marked(attempt.id, "reset")
 
 
+def format_copy_hint(attempt: Attempt) -> str:
+    """Return how to restore the copy that an open restore has made, in place of that restore."""
+    snapshot = shlex.quote(f"--snapshot={attempt.snapshot_file}")
+    return (
+        f"to restore the copy as it is, run `restore before` with `{snapshot}` "
+        f'instead of --keep-data, and add `--replace="{attempt.id}: REASON"`'
+    )
+
+
 def check_copy_is_current(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield a finding if a stopped database has data that `before` has not seen."""
     if not attempt.keeps_data:
@@ -145,7 +172,7 @@ def check_copy_is_current(attempt: Attempt, observation: Observation) -> Iterato
         yield Finding(
             f"its database cannot be compared with the copy: {reason}",
             where=attempt.server,
-            hint=f"{hint}\nto restore the copy as it is, name it with --snapshot instead",
+            hint=f"{hint}\n{format_copy_hint(attempt)}",
             level=Level.UNKNOWN,
         )
         return

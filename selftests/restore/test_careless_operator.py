@@ -113,7 +113,7 @@ class CarelessOperators:
         options = {"accepted": WITHOUT_API, "replaced": {replaced[1]: "as advised"}}
         server = "" if self.keeps_data else self.server
         result = self.lab.before(server=server, **options, **self.source)
-        if self.keeps_data and "replace --keep-data with --snapshot=FILE" in result.text:
+        if self.keeps_data and "--snapshot=" in result.failures.get("snapshot", ""):
             # A reset that has failed has left no database in place, but the copy is still here.
             self.source = {"snapshot": self.attempt.snapshot_file}
             result = self.lab.before(server=self.server, **options, **self.source)

@@ -12,7 +12,9 @@ from rke2_acceptance.lab.components.etcd import membership
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.components.restore.snapshots import build_snapshot
 from rke2_acceptance.lab.model.host import LinkState
+from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome
 from rke2_acceptance.restore.attempt import Attempt
+from rke2_acceptance.restore.decision import choose_next
 from rke2_acceptance.restore.state import Observation
 from rke2_acceptance.restore.survivors import UNREADABLE_INDEX, check_copy_is_current
 from selftests.restore.harness import FIRST, SECOND, SERVER_DIR, THIRD, WITHOUT_API
@@ -360,3 +362,27 @@ def test_a_colleague_takes_over_without_the_copy(lab, next_step):
     assert (taken_over.id, taken_over.database_indexes) == (attempt.id, attempt.database_indexes)
     assert lab.advance().headline == "No action is left."
     assert has_object(lab, "last-write")
+
+
+def test_a_lost_server_that_answers_before_the_reset_is_not_to_be_powered_off():
+    attempt = Attempt(id="one", server=FIRST, database_indexes={FIRST: 7})
+    observation = Observation(datetime.now(UTC), {}, answering={SECOND: FIRST, THIRD: FIRST})
+    (finding,) = choose_next(None, attempt, observation).findings
+    assert f"abandon --back={SECOND} --back={THIRD}" in finding.hint
+    attempt.has_reset = True
+    assert "abandon" not in choose_next(None, attempt, observation).findings[0]
+
+
+def test_after_a_failed_reset_the_advice_keeps_the_data(lab):
+    options = power_off(lab, SECOND, THIRD)
+    assert not keep(lab, **options).failures
+    attempt = lab.workspace.load()
+    lab.world.faults.reset_outcome = ClusterResetOutcome.PATH_GONE
+    lab.advance()
+    options["replaced"] = {attempt.id: "the reset has failed"}
+    refusal = keep(lab, **options).failures["snapshot"]
+    assert "has set its database aside" in refusal
+    assert f"--snapshot={attempt.snapshot_file}" in refusal
+    assert f'--replace="{attempt.id}: REASON"' in refusal
+    lab.begin(snapshot=attempt.snapshot_file, **options)
+    assert not lab.workspace.load().keeps_data

@@ -22,7 +22,7 @@ from rke2_acceptance.queries.kube.lists import get_pods
 from rke2_acceptance.queries.kube.objects import parse_response
 from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.restore import conditions, restarts, scripts, takeover
+from rke2_acceptance.restore import conditions, restarts, scripts, settings, takeover
 from rke2_acceptance.restore.summary import record_summary
 from rke2_acceptance.rolls.checks.skips import leave_out_nodes
 
@@ -231,10 +231,27 @@ def complete_attempt(ctx: RestoreContext) -> None:
         notes.append(
             f"Put the snapshot's token into your settings, and remove {scripts.TOKEN_DROP_IN}."
         )
+    notes += list_lost_registration_addresses(ctx)
     if attempt.plans:
         notes.append("A Plan stays held until you remove its label plan.upgrade.cattle.io/NAME.")
     ctx.show("note", notes)
     ctx.show("kept", conditions.list_preserved_data(attempt, ctx.observation))
+
+
+def list_lost_registration_addresses(ctx: RestoreContext) -> Iterator[str]:
+    """Yield a note for each destroyed server that other nodes still name as `server`."""
+    for server in ctx.cluster.control_planes:
+        addresses = {server.name, scripts.get_node_address(server)}
+        names = [
+            state.name
+            for state in ctx.observation.nodes.values()
+            if settings.get_probe_target(state.settings.server_url).partition("/")[0] in addresses
+        ]
+        if names and server.name in ctx.attempt.destroyed:
+            yield (
+                f"Change `server` on {format_first_names(names, 8)}: it names {server.name}, "
+                "which is gone, so RKE2 may not start there again."
+            )
 
 
 def _list_remaining_restarts(ctx: RestoreContext) -> Iterator[str]:

@@ -35,7 +35,13 @@ _RELEASING_STEPS: Final = frozenset({"cancel", "undo", "reinstall", "finish"})
 def describe_failure(attempt: Attempt, failure: CommandFailure) -> Finding:
     """Return the finding about a command that is due again because it has failed."""
     message = failure.message or f"exit status {failure.status}"
-    hint = Fix(_find_way_around(attempt, failure))
+    way_around = _find_way_around(attempt, failure)
+    if failure.step == "restart-again" and "registration address" in message:
+        way_around = (
+            "if that server is gone, name a running one as `server` in the settings of "
+            f"{failure.node}, and run `rke2-acceptance restore next` again\n{way_around}"
+        )
+    hint = Fix(way_around)
     return Finding(f"`{failure.step}` failed", where=failure.node, details=[message], hint=hint)
 
 

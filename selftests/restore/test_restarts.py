@@ -11,7 +11,8 @@ from rke2_acceptance.lab.components.restore import late_boot
 from rke2_acceptance.queries.findings import Level
 from rke2_acceptance.restore import after, restarts
 from rke2_acceptance.restore.attempt import Attempt
-from rke2_acceptance.restore.state import AttemptRecord, NodeState, Observation
+from rke2_acceptance.restore.failures import describe_failure
+from rke2_acceptance.restore.state import AttemptRecord, NodeSettings, NodeState, Observation
 from rke2_acceptance.session.restore.procedure import STEPS
 from selftests.health.harness import load_example
 from selftests.restore.harness import AGENT, FIRST, SECOND, THIRD, WITHOUT_API
@@ -176,3 +177,22 @@ def test_a_server_that_only_status_has_seen_counts_although_it_is_destroyed_afte
     lab.advance()
     assert not lab.world.faults.stale_kubelets
     assert lab.step("after").headline == "The cluster is restored."
+
+
+def test_an_agent_whose_server_is_gone_is_told_to_name_another():
+    message = "refused, because the registration address 10.0.0.2/9345 does not answer"
+    failure = SimpleNamespace(node="c", step="restart-again", message=message)
+    assert "name a running one as `server`" in describe_failure(Attempt(), failure).hint
+
+
+def test_after_names_the_nodes_that_would_register_at_a_destroyed_server():
+    settings = NodeSettings(server_url=f"https://{SERVER.name}:9345")
+    ctx = SimpleNamespace(
+        cluster=SimpleNamespace(control_planes=[SERVER]),
+        observation=observe(RESTORED, build_server("b", settings=settings)),
+        attempt=Attempt(),
+    )
+    assert not list(after.list_lost_registration_addresses(ctx))
+    ctx.attempt.destroyed = {SERVER.name: "wiped"}
+    (note,) = after.list_lost_registration_addresses(ctx)
+    assert note.startswith("Change `server` on b:")

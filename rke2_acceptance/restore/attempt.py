@@ -45,6 +45,7 @@ class Attempt(msgspec.Struct, kw_only=True):
         replaces: The ids of the unfinished restores that this one takes over from.
         earlier_ids: The ids of all attempts that the nodes may have had before this one.
         nodes: The names of the cluster's nodes when the attempt was checked.
+        unchecked: The nodes that did not answer `before`, which applies the start rules.
         artifact_files: For each node, the files of `artifact_directory` that a rollback stages.
         image_sets: RKE2's image archives that the snapshot's charts need, such as `cilium`.
         drain_seconds: The time limit of a rollback's drain.
@@ -80,6 +81,7 @@ class Attempt(msgspec.Struct, kw_only=True):
     replaces: tuple[str, ...] = ()
     earlier_ids: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
+    unchecked: tuple[str, ...] = ()
     snapshot_file: str = ""
     snapshot_name: str = ""
     is_archive: bool = False

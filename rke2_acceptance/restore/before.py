@@ -440,6 +440,7 @@ def open_attempt(ctx: RestoreContext) -> None:
     attempt = ctx.attempt
     ctx.authorize()
     attempt.is_checked = True
+    attempt.unchecked = tuple(name for name in attempt.nodes if name not in ctx.observation.nodes)
     attempt.began_by = attempt.began_by or ctx.run.operator
     attempt.snapshot_name = attempt.snapshot_name or Path(attempt.snapshot_file).name
     baselines.record_baselines(attempt, ctx.observation)

@@ -6,9 +6,9 @@ RISKS_BY_STEP: Final = {
     "before": ("volumes", "undrained", "unstaged", "newer-data"),
     "next": (
         *("quorum", "regained-quorum", "off-majority", "volumes", "killall", "unsaved"),
-        *("undrained", "unstaged", "normal-start", "stale-caches", "vanished"),
+        *("undrained", "unstaged", "normal-start", "stale-caches", "vanished", "startup"),
     ),
     "abandon": ("unrecovered", "vanished"),
 }
-RISKS_OF_ONE_NODE: Final = ("unsaved", "killall", "stale-caches", "vanished")
+RISKS_OF_ONE_NODE: Final = ("unsaved", "killall", "stale-caches", "vanished", "startup")
 """These may be followed by a space and a node's name. Without one, they cover every node."""

@@ -23,10 +23,12 @@ from rke2_acceptance.components.nodes.start_rules.tokens import (
 from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 from rke2_acceptance.inventory.text import format_first_names
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.restore.conditions import format_acceptance_hint
 from rke2_acceptance.restore.observation import RestoreObserver
 from rke2_acceptance.rolls.checks.startup.node_password import (
     PASSWORD_PATH,
@@ -44,6 +46,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.restore.actions import Action
     from rke2_acceptance.restore.context import RestoreContext
     from rke2_acceptance.restore.state import NodeState
 
@@ -70,9 +73,26 @@ def list_nodes_to_start(ctx: RestoreContext) -> list[NodeState]:
     return ctx.observation.list_unmarked(ctx.attempt.id, "started")
 
 
-def check_nodes_can_start(ctx: RestoreContext) -> Query[Findings]:
+def require_returned_nodes_can_start(ctx: RestoreContext, action: Action) -> None:
+    """Raise if the action starts a node that `before` could not check, and RKE2 would fail."""
+    for command in action.commands:
+        is_due = command.step in {"start", "restart"} and command.node in ctx.attempt.unchecked
+        if is_due and not ctx.attempt.accepts("startup", command.node):
+            try:
+                findings = ctx.evaluate(partial(check_nodes_can_start, only=command.node))
+            except InconclusiveError as error:
+                reasons = split_into_findings(error)
+                findings = tuple(Finding(reason, level=Level.UNKNOWN) for reason in reasons)
+            acceptance = format_acceptance_hint(f"startup {command.node}")
+            ctx.require(
+                finding.copy_with(hint="\n".join(filter(None, [finding.hint, acceptance])))
+                for finding in map(Finding, findings)
+            )
+
+
+def check_nodes_can_start(ctx: RestoreContext, only: str = "") -> Query[Findings]:
     """Return the reasons why RKE2 would not start on the nodes, with the version they will run."""
-    nodes = [state.node for state in list_nodes_to_start(ctx)]
+    nodes = [state.node for state in list_nodes_to_start(ctx) if only in {"", state.name}]
     read_settings = ctx.query(Startup).settings.subquery
     present = [state.node for state in ctx.observation.nodes.values()]
     registered, results = yield (
@@ -84,7 +104,9 @@ def check_nodes_can_start(ctx: RestoreContext) -> Query[Findings]:
         for node, result in results.items()
         if isinstance(result, StartupSettings)
     }
-    in_snapshot = _get_recorded_settings(ctx, ctx.contents.node_objects)
+    # Only `before` reads the snapshot. After the reset, the API has its Nodes.
+    contents = ctx.run.verification.contents
+    in_snapshot = _get_recorded_settings(ctx, contents.node_objects if contents else registered)
     latest = in_snapshot | _get_recorded_settings(ctx, registered)
     control_planes = ctx.cluster.control_planes
     servers = ServerSettings(

@@ -13,7 +13,7 @@ from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.restore import conditions, failures, restarts, takeover
+from rke2_acceptance.restore import conditions, failures, restarts, startup, takeover
 from rke2_acceptance.restore.actions import Action, Decision, Done, NodeCommand, Stop, Wait
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.decision import choose_next, estimate_action_count
@@ -181,6 +181,7 @@ def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Dec
                 _show_options(ctx, decision)
             ctx.require(findings)
         case Action():
+            startup.require_returned_nodes_can_start(ctx, decision)
             _show_action(ctx, decision)
     return decision
 

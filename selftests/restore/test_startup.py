@@ -4,6 +4,7 @@ import pytest
 
 from rke2_acceptance.components.nodes.setting_values import reduce_settings
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
+from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.restore.startup import describe_changes_since_snapshot
 from selftests.restore.harness import AGENT, CONFIG, FIRST, SECOND, THIRD, WITHOUT_API
 from selftests.rolls.test_gate_refusals import CLUSTER
@@ -83,3 +84,19 @@ def test_changes_since_the_snapshot_are_grouped_and_show_no_secret():
     assert SECRET not in flags
     assert third.name in missing
     assert describe_changes_since_snapshot({first: old}, {first: old}) == []
+
+
+@pytest.mark.parametrize("name", [AGENT, pytest.param(THIRD, marks=pytest.mark.thorough)])
+def test_a_node_that_did_not_answer_before_is_checked_before_its_start(lab, name):
+    host = lab.world.hosts[name]
+    add_settings(lab, name, "resolv-conf: /etc/missing.conf")
+    lab.on(name, "rke2-killall.sh")
+    lab.disconnect(name)
+    lab.begin(off={name: "unplugged"}, accepted={"quorum": "a server may be off"})
+    lab.advance("start")
+    lab.call(setattr, host, "link", LinkState.UP)
+    lab.step("next", back=(name,))
+    refusal = lab.advance().failures["action"]
+    assert "/etc/missing.conf" in refusal
+    assert f'--accept="startup {name}: REASON"' in refusal
+    assert {words[0] for words in lab.accept(f"startup {name}").steps} == {name}

@@ -67,7 +67,9 @@ def estimate_action_count(attempt: Attempt, observation: Observation) -> int:
         # It also stages, drains and installs, and it stops and starts the agents.
         return count + 3 + 2 * bool(agents)
     # One agent is restarted, then the others, and at the end the platform's containers.
-    return count + min(agents, 2) + 1
+    count += min(agents, 2) + 1
+    # An old server that has returned is stopped, and then those restarts are repeated.
+    return count + attempt.restart_round * (min(agents, 2) + 2)
 
 
 @dataclass(frozen=True)

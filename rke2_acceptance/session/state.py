@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 CLUSTER: pytest.StashKey[Cluster] = pytest.StashKey()
+ERROR_HAS_COMMAND: pytest.StashKey[bool] = pytest.StashKey()
+"""Set if the usage error repeats the accepted options, in a command that must run as printed."""
 CLIENT: pytest.StashKey[RemoteClient] = pytest.StashKey()
 """The client that discovered the cluster or read the roll. The run reuses its connections."""
 INVENTORY_SOURCE: pytest.StashKey[str] = pytest.StashKey()

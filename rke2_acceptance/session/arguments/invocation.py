@@ -26,10 +26,6 @@ _COMMAND_OPTIONS: Final = ("ping", "clear_latch", "release_lock", "write_invento
 _SUITE_TEST_DIRECTORIES: Final = ("tests", "selftests")
 
 
-class IncompleteCommandError(pytest.UsageError):
-    """Options are missing. The message repeats the accepted ones in a command that must run."""
-
-
 def find_inventory(config: pytest.Config) -> tuple[Path, str] | None:
     """Return the inventory file and how it was chosen, or None if there is none.
 

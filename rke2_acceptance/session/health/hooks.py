@@ -18,7 +18,7 @@ from rke2_acceptance.session.arguments.options import (
 from rke2_acceptance.session.arguments.shared_options import share_options
 from rke2_acceptance.session.arguments.user_options import find_user_options
 from rke2_acceptance.session.health import settings
-from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS, SUITE_ACTIVE
+from rke2_acceptance.session.state import CLUSTER, ERROR_HAS_COMMAND, SELECTED_ITEMS, SUITE_ACTIVE
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -84,7 +84,7 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
         from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE, is_caused_by_full_disk
 
         is_suite_run = invocation.is_explicit_suite_run(config) or invocation.find_inventory(config)
-        if is_suite_run and not isinstance(error, invocation.IncompleteCommandError):
+        if is_suite_run and ERROR_HAS_COMMAND not in config.stash:
             from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
 
             arguments = config.invocation_params.args

@@ -11,6 +11,8 @@ import shlex
 import textwrap
 from typing import TYPE_CHECKING, Final
 
+import pytest
+
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.inventory.installation import COMMAND_NAME
@@ -21,18 +23,15 @@ from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.observation import RestoreObserver
 from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource, list_numbered_paths
 from rke2_acceptance.restore.survivors import list_servers_with_quorum, list_survivors
-from rke2_acceptance.session.arguments.invocation import IncompleteCommandError
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.restore import target
 from rke2_acceptance.session.restore.request import read_options
 from rke2_acceptance.session.shared_client import get_shared_client
-from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.session.state import CLUSTER, ERROR_HAS_COMMAND
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    import pytest
 
     from rke2_acceptance.restore.context import RestoreRequest
     from rke2_acceptance.restore.state import AttemptRecord, NodeState
@@ -63,7 +62,8 @@ def require_ready_to_begin(
         message = _Guidance(config, request, get_shared_client(config, live)).format(stored)
     finally:
         live.clear()
-    raise IncompleteCommandError(message)
+    config.stash[ERROR_HAS_COMMAND] = True
+    raise pytest.UsageError(message)
 
 
 def _needs_confirmation(request: RestoreRequest, stored: StoredDraft) -> bool:

@@ -171,8 +171,13 @@ def test_unreadable_directory_is_not_reported_as_a_broken_log(command, log, monk
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
         return opening(path, *args, **kwargs)
 
+    messages = {
+        "lab": "lab cannot be read: Permission denied",
+        "x" * 300: "[redacted] cannot be read: File name too long\n"
+        "The value of --cluster is not repeated, because it may be a secret.",
+    }
     with monkeypatch.context() as patch:
         patch.setattr(os, "open", refused)
-        for name, reason in (("lab", "Permission denied"), ("x" * 300, "File name too long")):
+        for name, message in messages.items():
             assert main([command, f"--reports={log.parent}", f"--cluster={name}"]) == EXIT_NO_LOG
-            assert capsys.readouterr() == ("", f"{log.parent / name} cannot be read: {reason}\n")
+            assert capsys.readouterr() == ("", f"{log.parent}/{message}\n")

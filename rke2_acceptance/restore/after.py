@@ -22,7 +22,7 @@ from rke2_acceptance.queries.kube.lists import get_pods
 from rke2_acceptance.queries.kube.objects import parse_response
 from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.restore import conditions, restarts, scripts, settings, takeover
+from rke2_acceptance.restore import baselines, conditions, restarts, scripts, settings, takeover
 from rke2_acceptance.restore.summary import record_summary
 from rke2_acceptance.rolls.checks.skips import leave_out_nodes
 
@@ -76,6 +76,7 @@ def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
 def check_one_etcd_cluster(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield findings unless the running servers are the voters of one etcd without an alarm."""
     cluster = get_running_cluster(ctx)
+    yield from baselines.check_restore_not_overwritten(ctx.attempt, ctx.observation)
     yield from conditions.check_quorum(cluster, ctx.observation)
     states = [ctx.observation.nodes[node.name] for node in cluster.etcd_nodes]
     ctx.facts["servers"] = list(map(conditions.describe_server, states))

@@ -98,6 +98,31 @@ def check_no_manual_reset(attempt: Attempt, observation: Observation) -> Iterato
             )
 
 
+def check_restore_not_overwritten(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
+    """Yield a finding if the old cluster has taken the restored server back as its member.
+
+    A second restore on one server keeps the IDs of the cluster and of that member. The leader of
+    old servers that boot can then send it their database, in which it has its earlier name.
+    """
+    for state in observation.list_marked(attempt.id, "reset"):
+        own_names = [
+            sign.removeprefix(_MEMBER) for sign in state.reset_signs if sign.startswith(_MEMBER)
+        ]
+        listed_names = [member.name for member in state.members if member.node == state.name]
+        has_peers = len(state.members) > len(listed_names)
+        is_renamed = own_names and listed_names and own_names[0] not in listed_names
+        if "started" in state.markers and has_peers and is_renamed:
+            yield Finding(
+                "the old servers have overwritten the restored data with their own",
+                where=state.name,
+                details=[
+                    f"etcd lists it as {listed_names[0]}, but the reset named it {own_names[0]}",
+                    "the restore is undone, and so is every write since the reset",
+                ],
+                hint=f'to restore again, add `--replace="{attempt.id}: REASON"` to `before`',
+            )
+
+
 def _format_manual_rejoin(attempt: Attempt, state: NodeState) -> str:
     """Return the two ways on after a reset by hand."""
     return (

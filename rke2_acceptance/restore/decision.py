@@ -110,6 +110,9 @@ class _Restore:
             if self.attempt.is_over and self.list_unmarked("record"):
                 # These nodes were added or rebuilt after the restore, so it must not stop them.
                 return
+            yield build_stop(
+                baselines.check_restore_not_overwritten(self.attempt, self.observation)
+            )
             yield self._admit_joined_servers()
             yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
             yield self._prepare_returned_servers()

@@ -10,9 +10,17 @@ import pytest
 from rke2_acceptance.lab.components.restore import late_boot
 from rke2_acceptance.queries.findings import Level
 from rke2_acceptance.restore import after, restarts
+from rke2_acceptance.restore.actions import Stop
 from rke2_acceptance.restore.attempt import Attempt
+from rke2_acceptance.restore.decision import choose_next
 from rke2_acceptance.restore.failures import describe_failure
-from rke2_acceptance.restore.state import AttemptRecord, NodeSettings, NodeState, Observation
+from rke2_acceptance.restore.state import (
+    AttemptRecord,
+    EtcdMember,
+    NodeSettings,
+    NodeState,
+    Observation,
+)
 from rke2_acceptance.session.restore.procedure import STEPS
 from selftests.health.harness import load_example
 from selftests.restore.harness import AGENT, FIRST, SECOND, THIRD, WITHOUT_API
@@ -56,6 +64,20 @@ def test_each_return_of_a_server_begins_one_round(observation):
         assert restarts.record_returned_servers(attempt, observe(RESTORED, STOPPED))
         assert attempt.restart_round == expected
     assert list(attempt.accepted) == ["loss"]
+
+
+@pytest.mark.parametrize("listed_name", ["a-new", "a-old"])
+def test_servers_that_have_overwritten_the_restored_one_do_not_count_as_rejoined(listed_name):
+    members = (EtcdMember(1, listed_name, "a"), EtcdMember(2, "b-any", "b"))
+    first = replace(RESTORED, members=members, reset_signs=("etcd-old-1", "member a-new"))
+    peer = build_server("b", record=AttemptRecord(), files=frozenset({"db/etcd/member/wal"}))
+    attempt = Attempt(id="one", server="a")
+    decision = choose_next(load_example("single-server"), attempt, observe(first, peer))
+    if listed_name == "a-new":
+        assert [command.step for command in decision.commands] == ["guard", "admit"]
+    else:
+        assert isinstance(decision, Stop)
+        assert "have overwritten the restored data" in decision.findings[0]
 
 
 def test_no_round_begins_before_the_reset_after_the_end_or_for_a_stopped_server():

@@ -27,7 +27,8 @@ def preload():
         getattr(import_module(f"rke2_acceptance.{module}"), function)()
     _load_report_templates()
     _cache_syntax_trees()
-    _cache_package_metadata()
+    for name in ("metadata", "entry_points", "files"):
+        _cache_distribution_property(name)
 
 
 def _load_report_templates():
@@ -51,17 +52,21 @@ def _cache_syntax_trees():
     sources.read_declarations(None)
 
 
-def _cache_package_metadata():
-    """Parse the metadata of pytest's plugins, whose names and versions pytest reads often."""
+def _cache_distribution_property(name):
+    """Read one property of the installed packages, which pytest would parse to find its plugins."""
     distribution_class = importlib.metadata.PathDistribution
-    parse_metadata = distribution_class.metadata.fget
-    parsed = {
-        distribution._path: parse_metadata(distribution)
+    read = getattr(distribution_class, name).fget
+    values = {
+        distribution._path: read(distribution)
         for distribution in importlib.metadata.distributions()
+        # Pytest lists the files only of its plugins, and other packages have thousands.
+        if name != "files" or distribution.entry_points.select(group="pytest11")
     }
-    distribution_class.metadata = property(
-        lambda distribution: parsed.get(distribution._path) or parse_metadata(distribution)
-    )
+
+    def read_cached(distribution):
+        return values[distribution._path] if distribution._path in values else read(distribution)
+
+    setattr(distribution_class, name, property(read_cached))
 
 
 class CompiledPatterns:

@@ -50,6 +50,7 @@ def main():
     import_module("rke2_acceptance.lab.child_process")._spawn_lab = ForkedLab
     preloading.preload()
     gc.freeze()
+    gc.set_threshold(20_000)
     for line in sys.stdin:
         print(json.dumps(_run_pytest(**json.loads(line))), flush=True)
         PATTERNS.load()

@@ -38,6 +38,7 @@ class FakeContext:
         self.run = SimpleNamespace(
             download_directory=directory,
             roll_digest="",
+            settled={},
             progress=lambda *_: None,
             formatter=SimpleNamespace(format_download="copy {} {} {}".format),
             read_log=lambda: SimpleNamespace(current=SimpleNamespace(identity=""), lines=[]),

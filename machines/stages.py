@@ -29,6 +29,9 @@ class Stage(StrEnum):
         RESTORE: On real pods, a restore from one SSH login, with one server off and one wiped.
         RESTORE_TAKEOVER: On real pods, a restore on difficult hosts, which a colleague takes over.
         RESTORE_REPLACE: On real pods, an abandoned restore, and a reboot during a reset.
+        RESTORE_LATE_BOOT: On real pods, two servers that boot with their old data during a restore.
+        KEEP_DATA: On real pods, `restore before --keep-data` after two servers have lost power.
+        KEEP_DATA_KILLED: The same as KEEP_DATA, but the survivor's etcd is killed too.
         ROLLBACK: On real pods, the rollback of an upgrade from staged artifacts.
         PODS: On real pods, the overlay, a healthy cluster and four faults of POD_CAUSES.
         POD_HEALTH: On real pods, the health command with five broken workloads.
@@ -58,6 +61,9 @@ class Stage(StrEnum):
     RESTORE = "restore"
     RESTORE_TAKEOVER = "restore-takeover"
     RESTORE_REPLACE = "restore-replace"
+    RESTORE_LATE_BOOT = "restore-late-boot"
+    KEEP_DATA = "keep-data"
+    KEEP_DATA_KILLED = "keep-data-killed"
     ROLLBACK = "rollback"
     PODS = "pods"
     POD_HEALTH = "pod-health"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from machines import dirs
@@ -21,7 +22,7 @@ from machines.pods import (
     upgrade,
 )
 from machines.pods.expected_cards import EXPECTED_CARDS
-from machines.pods.restore import lost_quorum, replace, rollback, takeover
+from machines.pods.restore import keep_data, late_boot, lost_quorum, replace, rollback, takeover
 from machines.stages import Stage
 
 if TYPE_CHECKING:
@@ -56,6 +57,9 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.POD_CAUSES: causes.verify_causes,
     Stage.POD_OUTAGE: outage.verify_outage,
     Stage.RESTORE: lost_quorum.verify_restore,
+    Stage.KEEP_DATA_KILLED: partial(keep_data.verify_keep_data, kills_etcd=True),
+    Stage.RESTORE_LATE_BOOT: late_boot.verify_late_boot,
+    Stage.KEEP_DATA: partial(keep_data.verify_keep_data, kills_etcd=False),
     Stage.RESTORE_TAKEOVER: takeover.verify_takeover,
     Stage.ROLLBACK: rollback.verify_rollback,
     Stage.RESTORE_REPLACE: replace.verify_replace,

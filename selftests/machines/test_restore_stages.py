@@ -1,11 +1,15 @@
 """Tests of how the restore stages read the suite's output, and of their stand-ins for killall."""
 
 import subprocess
+import threading
+from contextlib import nullcontext
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
 
 from machines import dirs
+from machines.pods.restore import dns_replicas, power_cut, workload
 from machines.pods.restore.database_mount import convert_to_old_killall
 from machines.pods.restore.operator import Operator
 from machines.suite import UnexpectedResultError
@@ -60,3 +64,52 @@ def test_the_suite_recognizes_which_killall_unmounts_the_data_directory(is_old, 
     prefixes = subprocess.check_output(["sh", "-c", reader, "sh", tmp_path], text=True).split()
     assert "/run/k3s" in prefixes
     assert ("/data" in prefixes) == is_old
+
+
+def test_one_failed_probe_fails_the_block(monkeypatch):
+    monkeypatch.setattr(workload, "_PROBE_INTERVAL_SECONDS", 0)
+    results = iter([[], ["timed out"]])
+    recovered = threading.Event()
+
+    def probe():
+        problems = next(results, None)
+        if problems is None:
+            recovered.set()
+        return problems or []
+
+    with (
+        pytest.raises(UnexpectedResultError, match="timed out"),
+        workload.probe_continuously("requests", probe),
+    ):
+        recovered.wait()
+
+
+def build_replica(ended, started, ready):
+    """Return a pod whose container was replaced at these times, in minutes from now."""
+
+    def format_time(minutes):
+        return (datetime.now(UTC) + timedelta(minutes=minutes)).isoformat()
+
+    container = {
+        "state": {"running": {"startedAt": format_time(started)}},
+        "lastState": {"terminated": {"finishedAt": format_time(ended)}} if ended else {},
+    }
+    condition = {"type": "Ready", "status": "True", "lastTransitionTime": format_time(ready)}
+    return {"status": {"containerStatuses": [container], "conditions": [condition]}}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "passes"),
+    [
+        pytest.param((10, 11, 14), (15, 16, 19), True, id="in turn"),
+        pytest.param((10, 11, 14), (12, 13, 16), False, id="before the first was Ready"),
+        pytest.param((-9, -8, -5), (15, 16, 19), False, id="only one was restarted"),
+        pytest.param((None, 11, 14), (None, 16, 19), False, id="the pods were replaced"),
+    ],
+)
+def test_the_replicas_of_coredns_must_restart_in_turn(first, second, passes, monkeypatch):
+    pods = [build_replica(*second), build_replica(*first)]
+    monkeypatch.setattr(power_cut, "list_survivor_objects", lambda *_: pods)
+    expectation = nullcontext() if passes else pytest.raises(UnexpectedResultError, match="order")
+    with expectation, dns_replicas.require_restart_in_turn():
+        pass

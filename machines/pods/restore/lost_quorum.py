@@ -53,20 +53,12 @@ def _begin(operator: Operator) -> None:
     # The manual requires that this server later boots with RKE2 disabled.
     _OFF.check_output("systemctl", "disable", cluster.SERVER_UNIT)
     _OFF.power_off()
-    _shorten_arp_timeout()
+    workload.shorten_arp_timeout()
     _WIPED.check_output("rke2-killall.sh", timeout=120.0)
     _WIPED.check_output("rm", "-rf", workload.DATABASE_DIR)
     operator.run_restore("before", f"--snapshot={operator.snapshot}", AUTHORIZE_OPTION, status=4)
     operator.confirm_draft()
     require_texts(operator.output, ["restore.before.quorum stays FAIL"])
-
-
-def _shorten_arp_timeout() -> None:
-    """Let a connection to the server that is off fail sooner, because every step probes it."""
-    for container in map(Container, topology.MACHINES):
-        if container != _OFF:
-            container.check_output("sysctl", "net.ipv4.neigh.eth0.retrans_time_ms=100")
-            container.check_output("ip", "neighbor", "flush", str(_OFF.machine.address))
 
 
 def _restore_two_servers(operator: Operator) -> None:

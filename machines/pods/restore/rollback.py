@@ -74,16 +74,23 @@ def _stage(operator: Operator) -> None:
     # With every node cordoned, the budget would hold the drain until its time limit.
     cluster.kubectl(workload.NAMESPACE_OPTION, "delete", "poddisruptionbudget", "web")
     operator.follow(until="Stop")
+    _require_image_archives(f"rollback/images-{topology.POD_LAB_VERSION}")
     for node in map(Container, topology.NODES):
-        require_texts(node.check_output("ls", f"{cluster.DATA_DIR}/agent/images"), ["rke2-images"])
         node.check_output("pgrep", "--exact", "kubelet")
 
 
 def _roll_back(operator: Operator) -> None:
     """Run the remaining actions, and confirm the versions without the suite."""
     operator.follow()
+    _require_image_archives("agent/images")
     database_mount.require_mount_intact(_SERVER)
     workers.wait_until_passing(lambda: _check_versions(topology.POD_LAB_VERSION))
+
+
+def _require_image_archives(directory: str) -> None:
+    """Require that every node has the old images in this part of RKE2's data directory."""
+    for node in map(Container, topology.NODES):
+        require_texts(node.check_output("ls", f"{cluster.DATA_DIR}/{directory}"), ["rke2-images"])
 
 
 def _check_versions(version: str) -> list[str]:

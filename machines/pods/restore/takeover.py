@@ -119,7 +119,7 @@ def _pass_webhook(team: _Team) -> None:
     operator.follow(until="Delete the old passwords")
     require_texts(" ".join(operator.actions), [_TENANT_SERVER.machine.name, "the other agents"])
     require_texts(operator.run_action(status=1), [_WEBHOOK])
-    # The restart of the servers' platform containers does not need the refused write.
+    # The restart of the platform's containers does not need the refused write.
     operator.run_restore("next")
     operator.run_action()
     require_texts(operator.run_restore("next"), [_WEBHOOK, "`failurePolicy` to Ignore"])

@@ -7,6 +7,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -17,12 +18,13 @@ from machines.pods.cluster import WORKLOAD_NAMESPACE, list_objects
 from machines.suite import UnexpectedResultError, require_texts
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from machines.pods.restore.operator import Operator
     from machines.topology import Machine
 
 DATABASE_DIR: Final = f"{cluster.DATA_DIR}/server/db"
+RUNC_COMMAND: Final = f"{cluster.DATA_DIR}/bin/runc --root=/run/containerd/runc/k8s.io"
 NAMESPACE_OPTION: Final = f"--namespace={WORKLOAD_NAMESPACE}"
 RECOVERY_TIMEOUT_SECONDS: Final = 300.0
 LOST_NAME: Final = "deleted-by-mistake"
@@ -39,7 +41,7 @@ def take_snapshot(server: Machine) -> str:
     """Deploy what will be lost, take a snapshot on the server, and return the snapshot's name."""
     workers.apply_manifest("restore")
     _wait_for_lost_deployment()
-    workers.wait_until_passing(lambda: _check_answers(topology.BASTION, _NODE_PORT_URL))
+    workers.wait_until_passing(lambda: check_answers(topology.BASTION, _NODE_PORT_URL))
     container = Container(server)
     container.check_output("rke2", "etcd-snapshot", "save", "--name", _SNAPSHOT_PREFIX)
     names = container.check_output("ls", f"{DATABASE_DIR}/snapshots").split()
@@ -59,7 +61,7 @@ def lose_data() -> None:
     The deletion comes last, so that the watches of pods and Services have seen a high revision.
     """
     server = Container(topology.CONTROL_PLANES[0])
-    first_revision = _read_revision(server)
+    first_revision = read_revision(server)
     tls = f"{cluster.DATA_DIR}/server/tls/etcd"
     server.check_output(
         *("curl", "--silent", "--show-error", "--parallel", "--cacert", f"{tls}/server-ca.crt"),
@@ -68,10 +70,18 @@ def lose_data() -> None:
         f"https://127.0.0.1:2379/v3/kv/put?[1-{_LOST_REVISIONS}]",
         timeout=RECOVERY_TIMEOUT_SECONDS,
     )
-    if (written := _read_revision(server) - first_revision) < _LOST_REVISIONS:
+    if (written := read_revision(server) - first_revision) < _LOST_REVISIONS:
         raise UnexpectedResultError(f"etcd wrote {written} revisions, expected {_LOST_REVISIONS}")
     cluster.kubectl(f"--namespace={LOST_NAME}", "delete", "deployment,service", LOST_NAME)
     cluster.kubectl("delete", "namespace", LOST_NAME, timeout=RECOVERY_TIMEOUT_SECONDS)
+
+
+def shorten_arp_timeout() -> None:
+    """Let a connection to a server that is off fail sooner, because every step probes it."""
+    for container in map(Container, topology.MACHINES):
+        if container.is_running:
+            container.check_output("sysctl", "net.ipv4.neigh.eth0.retrans_time_ms=100")
+            container.check_output("ip", "neighbor", "flush", "dev", "eth0")
 
 
 def require_restored(operator: Operator) -> None:
@@ -95,25 +105,48 @@ def _require_new_service_works() -> None:
 @contextmanager
 def require_undisturbed_pods() -> Iterator[None]:
     """Require that the web pods answer through a NodePort during the block, and do not restart."""
+    probe = partial(check_answers, topology.BASTION, _NODE_PORT_URL, timeout=10)
+    with require_same_containers(), probe_continuously("requests through the NodePort", probe):
+        yield
+
+
+@contextmanager
+def require_same_containers() -> Iterator[None]:
+    """Require that the web pods do not restart during the block."""
     before = _list_web_containers()
+    yield
+    after = _list_web_containers()
+    if not before or after != before:
+        raise UnexpectedResultError(f"the web containers were {before}, and are now {after}")
+
+
+@contextmanager
+def probe_continuously(description: str, probe: Callable[[], list[str]]) -> Iterator[None]:
+    """Repeat the probe in a thread during the block, and require that it never finds a problem."""
     stopped = threading.Event()
+
+    def collect_failures() -> list[str]:
+        failures: list[str] = []
+        count = 0
+        while not stopped.wait(_PROBE_INTERVAL_SECONDS):
+            count += 1
+            failures += (f"{time.strftime('%X')} {problem}" for problem in probe())
+        print_line(f"  {len(failures)} of {count} {description} failed")
+        return failures
+
     with ThreadPoolExecutor(1) as pool:
-        probe = pool.submit(_probe_node_port, stopped)
+        future = pool.submit(collect_failures)
         try:
             yield
         finally:
             stopped.set()
-    problems = probe.result()[:20]
-    after = _list_web_containers()
-    if not before or after != before:
-        problems.append(f"the web containers were {before}, and are now {after}")
-    if problems:
-        raise UnexpectedResultError("\n".join(problems))
+    if problems := future.result():
+        raise UnexpectedResultError("\n".join(problems[:20]))
 
 
 def list_containers(machine: Machine, namespace: str, name: str) -> list[str]:
     """Return the IDs of the node's running containers with this name. It needs no containerd."""
-    runc = f"{cluster.DATA_DIR}/bin/runc --root=/run/containerd/runc/k8s.io list --format=json"
+    runc = f"{RUNC_COMMAND} list --format=json"
     # runc fails if a container is deleted while it lists them.
     listing = json.loads(Container(machine).check_output("sh", "-c", f"{runc} || {runc}"))
     return sorted(
@@ -134,24 +167,18 @@ def _list_web_containers() -> list[str]:
     ]
 
 
-def _probe_node_port(stopped: threading.Event) -> list[str]:
-    """Send requests from the bastion until the event is set, and return those that failed."""
-    failures: list[str] = []
-    requests = 0
-    while not stopped.wait(_PROBE_INTERVAL_SECONDS):
-        requests += 1
-        problems = _check_answers(topology.BASTION, _NODE_PORT_URL, timeout=10)
-        failures += (f"{time.strftime('%X')} {problem}" for problem in problems)
-    print_line(f"  {len(failures)} of {requests} requests through the NodePort failed")
-    return failures
-
-
-def _check_answers(client: Machine, url: str, timeout: int = 2) -> list[str]:
+def check_answers(client: Machine, url: str, timeout: int = 2) -> list[str]:
     """Return a message unless the machine can fetch the URL from one of the lab's web servers."""
     result = Container(client).run(["timeout", str(timeout), "busybox", "wget", "-qO-", url])
     if "root:" in result.stdout:
         return []
     return [f"{client.name}: {url}: {result.stderr.strip() or 'timed out'}"]
+
+
+def resolve_name(client: Machine, resolver: str, domain: str) -> str:
+    """Send one query from the machine to the resolver, and return what dig prints."""
+    dig = ["dig", "+short", "+time=2", "+tries=1", f"@{resolver}", domain]
+    return Container(client).run(dig).stdout.strip()
 
 
 def _wait_for_lost_deployment() -> None:
@@ -169,19 +196,19 @@ def _wait_for_service(namespace: str, name: str) -> None:
     def check_service() -> list[str]:
         pods = list_objects("pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns")
         resolvers = [topology.DNS_SERVICE_IP, *(pod["status"].get("podIP") for pod in pods)]
-        problems = []
-        for resolver in filter(None, resolvers):
-            dig = ["dig", "+short", "+time=2", "+tries=1", f"@{resolver}", domain]
-            if Container(topology.WORKERS[0]).run(dig).stdout.strip() != address:
-                problems.append(f"{resolver} does not resolve {domain}")
+        problems = [
+            f"{resolver} does not resolve {domain}"
+            for resolver in filter(None, resolvers)
+            if resolve_name(topology.WORKERS[0], str(resolver), domain) != address
+        ]
         for node in topology.NODES:
-            problems += _check_answers(node, f"http://{address}:8080/group")
+            problems += check_answers(node, f"http://{address}:8080/group")
         return problems
 
     workers.wait_until_passing(check_service)
 
 
-def _read_revision(server: Container) -> int:
+def read_revision(server: Container) -> int:
     """Return etcd's current revision."""
     response = json.loads(cluster.etcdctl(server, "get", "/lab", "--write-out=json"))
     return int(response["header"]["revision"])

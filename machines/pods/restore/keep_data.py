@@ -1,0 +1,91 @@
+"""The `keep-data` stages: two servers lose power, and the cluster keeps the third one's data."""
+
+from __future__ import annotations
+
+import json
+import time
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from machines import cluster
+from machines.console import print_line
+from machines.pods.restore import power_cut, workload
+from machines.pods.restore.operator import AUTHORIZE_OPTION, create_operator
+from machines.pods.restore.power_cut import SURVIVOR
+from machines.steps import run_until_failure
+from machines.suite import UnexpectedResultError, require_texts
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from machines.pods.restore.operator import Operator
+    from machines.steps import Step
+
+# Kubernetes itself deletes pods, Events and Leases during an outage, so they are not compared.
+_KINDS: Final = "nodes,namespaces,deployments,daemonsets,services,secrets,configmaps"
+_LATE_WRITES: Final = 20
+
+
+def verify_keep_data(directory: Path, step: Step, *, kills_etcd: bool) -> None:
+    """Keep the survivor's data, although it also has a snapshot, and bring the others back."""
+    prefix = f"{directory.name}: "
+    served: dict[str, str] = {}
+    recover = partial(_keep_data, served, kills_etcd=kills_etcd)
+    steps: dict[str, Callable[[Operator], None]] = {
+        "`--keep-data` recovers from a power cut, and a NodePort answers throughout": recover,
+        "every object from a second before the power cut exists": partial(_require_kept, served),
+        "both old servers boot with RKE2 enabled, and take the VIP": power_cut.boot_old_servers,
+        "`next` notices them, and they rejoin": power_cut.rejoin_old_servers,
+        "`after` passes, and every node works": power_cut.require_every_node_works,
+        "every one of those objects still exists": partial(_require_kept, served),
+    }
+    with (
+        step(f"{prefix}the web pods never restart"),
+        create_operator(directory, SURVIVOR.machine) as operator,
+    ):
+        workload.take_snapshot(SURVIVOR.machine)
+        with workload.require_same_containers():
+            run_until_failure(step, steps, operator, prefix)
+
+
+def _cut_power(*, kills_etcd: bool) -> dict[str, str]:
+    """Write objects that no snapshot has, cut the power, and return what the survivor served."""
+    (etcd,) = workload.list_containers(SURVIVOR.machine, "kube-system", "etcd")
+    config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "late-"}}
+    manifests = json.dumps(config_map) * _LATE_WRITES
+    cluster.kubectl(workload.NAMESPACE_OPTION, "create", "--filename=-", stdin=manifests)
+    served = _list_objects()
+    time.sleep(1)
+    power_cut.power_off_two_servers()
+    if kills_etcd:
+        # A running kubelet would start etcd again, which would then replay its write-ahead log.
+        SURVIVOR.check_output("systemctl", "stop", cluster.SERVER_UNIT)
+        SURVIVOR.check_output(*workload.RUNC_COMMAND.split(), "kill", etcd, "KILL")
+    workload.shorten_arp_timeout()
+    return served
+
+
+def _keep_data(served: dict[str, str], operator: Operator, *, kills_etcd: bool) -> None:
+    """Record the objects in `served`, cut the power, and recover from the login to the survivor."""
+    with workload.require_undisturbed_pods():
+        served.update(_cut_power(kills_etcd=kills_etcd))
+        require_texts(operator.run_restore("before", AUTHORIZE_OPTION, status=4), ["--keep-data"])
+        operator.confirm_draft()
+        power_cut.restore_on_survivor(operator)
+
+
+def _require_kept(served: dict[str, str], _operator: Operator) -> None:
+    """Require that the survivor serves each of these objects with the same UID."""
+    present = _list_objects()
+    if lost := [name for uid, name in served.items() if uid not in present]:
+        raise UnexpectedResultError(f"these objects were lost: {', '.join(lost)}")
+    print_line(f"  all {len(served)} objects exist")
+
+
+def _list_objects() -> dict[str, str]:
+    """Return the kind and name of each object that the survivor serves, by its UID."""
+    return {
+        item["metadata"]["uid"]: f"{item['kind']}/{item['metadata']['name']}"
+        for item in power_cut.list_survivor_objects(_KINDS, "--all-namespaces")
+    }

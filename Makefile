@@ -69,6 +69,8 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'a restore that a colleague takes over' $(python) -m machines acceptance --fault restore-takeover
 	@.ci/step 'an abandoned and a replaced restore' $(python) -m machines acceptance --fault restore-replace
 	@.ci/step 'old servers that boot during a restore' $(python) -m machines acceptance --fault restore-late-boot
+	@.ci/step 'the data of a survivor' $(python) -m machines acceptance --fault keep-data
+	@.ci/step 'the data of a survivor whose etcd was killed' $(python) -m machines acceptance --fault keep-data-killed
 	@.ci/step 'the rollback of an upgrade' $(python) -m machines acceptance --fault rollback
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 

@@ -20,11 +20,9 @@ def test_the_default_run_has_the_drills_the_workers_the_restore_real_pods_and_a_
     assert resolve_selection([]) & FAULT_NAMES
 
 
-def test_the_two_make_targets_together_run_every_proven_stage_and_fault():
+def test_the_two_make_targets_together_run_every_stage_and_fault():
     values = re.findall(r"--fault (\S+)", (dirs.PROJECT_ROOT / "Makefile").read_text())
-    # These two join `make machines-full` once they have passed as a whole.
-    unproven = {Stage.KEEP_DATA, Stage.KEEP_DATA_KILLED}
-    assert resolve_selection([]) | resolve_selection(values) == {*Stage, *FAULT_NAMES} - unproven
+    assert resolve_selection([]) | resolve_selection(values) == {*Stage, *FAULT_NAMES}
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import pytest
 
 from selftests.drills.killed import drill, kinds, lab_and_runners
 from selftests.drills.runners import Kill, Runners
+from selftests.session.suite import begin
 
 pytestmark = pytest.mark.thorough
 
@@ -82,6 +83,9 @@ def test_of_two_runs_at_once_the_second_is_refused(tmp_path):
     (tmp_path / "elsewhere").mkdir()
     with lab_and_runners(tmp_path) as (lab, runners):
         others = Runners(lab, tmp_path / "elsewhere")
+        # On a busy machine, the undo timer would fire while the second warm process starts.
+        for end in [begin("--version"), begin("--version")]:
+            end()
         runners.begin(*C5, kill=Kill("C.5", STOPPED, "hold"))
         assert lab.holding.wait(120)
         second = others.run("--gate=C.6", "--authorize=bob", "--operator=bob@couch")

@@ -40,6 +40,7 @@ PLACEHOLDERS: Final = {
     "<id>": "C.5",
     "<fsid>": CEPH_FSID,
     "NAME": "Ada",
+    "REASON": "it is lost",
 }
 """The manual's placeholders, and the values that the tests use for them."""
 OPTIONS_WITHOUT_PLAN: Final = ("--ping", "--clear-latch", "--release-lock")

@@ -68,7 +68,7 @@ SEQUENCES = {
     ],
     "runbook and custom checks": [
         Run(f"plan c --authorize=Ada {WORKING} {SUDO}"),
-        Run(f"adopt 'b=Ada: {{text}}' {WORKING}", "option", 4),
+        Run(f"adopt 'b=Ada: {{text}}' {WORKING}", status=4),
         Run(f"adopt 'b=Ada: see the wiki' {LAB} {SUDO}", "sudo"),
         Run(f"run c {BROKEN}", "config stderr", 1),
         # A webhook gets only headlines. Those of a custom check can have any text.
@@ -85,7 +85,7 @@ SEQUENCES = {
         Run(f"upgrade watch {BROKEN}", "stderr", 1),
         Run(f"upgrade after {BROKEN}", "condition", 1),
         Run(f"upgrade status --json {WORKING}"),
-        Run(f"upgrade abandon '--reason={{text}}' {WORKING}", "option", 4),
+        Run(f"upgrade abandon '--reason={{text}}' {WORKING}", status=4),
         Run(f"upgrade abandon --reason=postponed {WORKING}"),
     ],
     "maintenance": [

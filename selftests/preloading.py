@@ -7,8 +7,7 @@ import tempfile
 from contextlib import suppress
 from functools import cache
 from importlib import import_module
-
-import pytest_html.plugin
+from pathlib import Path
 
 # Each of these caches something that it reads from the package's own files.
 LOADERS = {
@@ -36,8 +35,10 @@ def _load_report_templates():
     environment = import_module("rke2_acceptance.report.pages.templating").get_jinja_environment()
     for name in environment.list_templates(extensions=["html"]):
         environment.get_template(name)
-    template = pytest_html.plugin._read_template([f"{pytest_html.__path__[0]}/resources"])
-    pytest_html.plugin._read_template = lambda _paths: template
+    # An import at the top of this file would come before pytest can rewrite the plugin.
+    plugin = import_module("pytest_html.plugin")
+    template = plugin._read_template([Path(plugin.__file__).with_name("resources")])
+    plugin._read_template = lambda _paths: template
 
 
 def _cache_syntax_trees():

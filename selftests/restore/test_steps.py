@@ -201,6 +201,9 @@ def test_a_damaged_archive_is_not_the_new_snapshot(lab):
 def test_a_rotated_token_is_replaced_but_not_an_agents_own(lab):
     lab.on(SECOND, f"echo 'token: rotated-since-the-snapshot' >> {CONFIG}")
     lab.on(AGENT, f"echo 'token: only-for-the-agents' >> {CONFIG}")
+    for server in (FIRST, SECOND, THIRD):
+        lab.on(server, f"cd {SERVER_DIR} && rm -f agent-token")
+        lab.on(server, f"echo only-for-the-agents > {SERVER_DIR}/agent-token")
     lab.begin()
     action = lab.advance(until="set-token")
     assert [node for node, step in action.steps if step == "set-token"] == [SECOND]

@@ -232,7 +232,7 @@ H19.release:
   repair: >-
     Correct the error in the Job's log, and the Job then tries again. The controller keeps replacing
     that Job, so reading its log may take several tries. Do not delete the HelmChart or set
-    `failurePolicy: reinstall`, because both uninstall the release.
+    its failurePolicy to reinstall, because both uninstall the release.
 
 H20.claim:
   policy: [user-activity-if-pending]

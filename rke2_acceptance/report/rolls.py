@@ -64,7 +64,10 @@ _STOP_INSTRUCTIONS: Final = {
     "abandon": "The roll may still be open.",
 }
 
-_ROLLBACK_ADVICE: Final = "roll back, and lose writes: `rke2-acceptance restore before --help`"
+_ROLLBACK_ADVICE: Final = (
+    "only if repair fails, roll back, which loses recent writes:",
+    "`rke2-acceptance restore before --help`",
+)
 
 
 def format_roll_title(roll: Roll) -> str:
@@ -279,7 +282,7 @@ def build_roll_problem_cards(
         and cards[0].status is CardStatus.STOP
         and not _is_out_of_turn(cards[0].records[0])
     ):
-        cards[0].follow_up = {"or": [_ROLLBACK_ADVICE], **cards[0].follow_up}
+        cards[0].follow_up = {"or": list(_ROLLBACK_ADVICE), **cards[0].follow_up}
     unauthorized = [record for record in latest.values() if record.verdict is Verdict.UNAUTHORIZED]
     return cards or [_build_paused_card(record) for record in unauthorized]
 

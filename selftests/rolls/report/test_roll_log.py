@@ -97,7 +97,8 @@ def test_a_run_ends_with_the_answer_of_its_step():
     assert format_result(log.fail_node(FIRST)).splitlines() == [
         f"STOP  node.version[{FIRST}]  the kubelet runs the old version",
         "  means     Repair it.",
-        "  or        roll back, and lose writes: `rke2-acceptance restore before --help`",
+        "  or        only if repair fails, roll back, which loses recent writes:",
+        "            `rke2-acceptance restore before --help`",
         f"  re-run    rke2-acceptance upgrade node {FIRST} --lab",
         "Do not start another node.",
     ]

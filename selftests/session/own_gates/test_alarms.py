@@ -195,7 +195,15 @@ def test_every_id_gives_a_valid_unit_name_of_its_own():
         assert name in build_transient_unit_request(runbook_cluster(), "rke-cp01", name).command
 
 
-def test_advice_keeps_the_scenario_file_that_simulates_a_users_software(story):
-    command = "pytest --lab --scenario shop.yaml --scenario=vip-on-two -m gate_shop"
+@pytest.mark.parametrize(
+    ("option", "expected"),
+    [
+        ("--scenario shop.yaml", "--scenario=shop.yaml"),
+        ("--scenario 'my shop.yml'", "'--scenario=my shop.yml'"),
+        ("'--scenario=my shop.yaml'", "'--scenario=my shop.yaml'"),
+    ],
+)
+def test_advice_keeps_the_scenario_file_that_simulates_a_users_software(story, option, expected):
+    command = f"pytest --lab {option} --scenario=vip-on-two -m gate_shop"
     story.add(LineKind.RUN_START, **story.lines[0].fields, command=command)
-    assert get_advice(story).endswith(" --lab --scenario=shop.yaml")
+    assert get_advice(story).endswith(f" --lab {expected}")

@@ -39,7 +39,6 @@ BUILT_IN_PAGES: Final = sorted(set(PAGES) - {ROOT / "docs" / "own-runbook.md"})
 """The pages whose runs need no phases of the user's. test_installation.py runs the other one."""
 PLACEHOLDERS: Final = {
     "=roll_checks.py": "=docs/examples/roll_checks.py",
-    "=outage.yaml": "=health/old-certificates",
     "<id>": "C.5",
     "<fsid>": CEPH_FSID,
     "NAME": "Ada",

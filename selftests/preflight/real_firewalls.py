@@ -5,6 +5,7 @@ It needs root and `nft`, so only `make machines-full` runs it, by naming this fi
 
 import os
 import random
+import shutil
 import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
@@ -101,6 +102,7 @@ class Network:
 @contextmanager
 def create_network(version=4):
     assert os.geteuid() == 0, "network namespaces need root"
+    assert shutil.which("nft"), "`nft` is missing: install the package nftables"
     with ExitStack() as stack:
         yield Network(stack, version)
 

@@ -11,6 +11,7 @@ from selftests.project.tree import ROOT
 
 PAGES = transcripts.list_pages()
 MAX_WORDS_OF_PROSE = 900
+MEASURED_OUTAGE = r"no API outage observed|API unavailable.{1,40}?, allowed [\d.]+ s"
 
 
 def get_id(page):
@@ -21,13 +22,27 @@ def build_page(body, settings=""):
     return f"Before.\n\n<!-- transcript {settings} -->\n```console\n{body}```\n\nAfter.\n"
 
 
+def list_stable_words(page):
+    """Return the words of a page that do not depend on the machine or its load.
+
+    A longer time or path can move a line break, and a busy machine can miss a sample of the API.
+    """
+    return re.sub(MEASURED_OUTAGE, "…", " ".join(page.split())).split()
+
+
 @pytest.mark.thorough
 @pytest.mark.extended
-def test_the_transcripts_are_up_to_date():
-    """Only words are compared, because a longer time or path can move a line break."""
-    for page in PAGES:
-        text = page.read_text("utf-8")
-        assert transcripts.render(text).split() == text.split(), f"run `make docs` for {page}"
+@pytest.mark.parametrize("page", PAGES, ids=get_id)
+def test_the_transcripts_are_up_to_date(page):
+    text = page.read_text("utf-8")
+    assert list_stable_words(transcripts.render(text)) == list_stable_words(text), "run `make docs`"
+
+
+@pytest.mark.parametrize("outage", ["unavailable 1.2 s", "unavailable twice,\n  at most 1.2 s"])
+def test_an_allowed_outage_does_not_outdate_a_transcript(outage):
+    expected = list_stable_words("PASS C.6 stopped: no API outage observed")
+    assert list_stable_words(f"PASS C.6 stopped: API {outage}, allowed 12 s") == expected
+    assert list_stable_words(f"FAIL C.6 stopped: API {outage}, allowed 12 s") != expected
 
 
 @pytest.mark.parametrize("page", [page for page in PAGES if page.parent != ROOT], ids=get_id)

@@ -1,5 +1,6 @@
 """The manual's transcripts are what the lab prints today, and their guides stay short."""
 
+import difflib
 import re
 from pathlib import Path
 
@@ -32,10 +33,15 @@ def list_stable_words(page):
 
 @pytest.mark.thorough
 @pytest.mark.extended
-@pytest.mark.parametrize("page", PAGES, ids=get_id)
-def test_the_transcripts_are_up_to_date(page):
-    text = page.read_text("utf-8")
-    assert list_stable_words(transcripts.render(text)) == list_stable_words(text), "run `make docs`"
+def test_the_transcripts_are_up_to_date():
+    """Every page is rendered first, so that one outdated page does not hide the others."""
+    changes = []
+    for page in PAGES:
+        text = page.read_text("utf-8")
+        stored = list_stable_words(text)
+        current = list_stable_words(transcripts.render(text))
+        changes.extend(difflib.unified_diff(stored, current, get_id(page), "the lab", lineterm=""))
+    assert not changes, "run `make docs`:\n" + "\n".join(changes)
 
 
 @pytest.mark.parametrize("outage", ["unavailable 1.2 s", "unavailable twice,\n  at most 1.2 s"])

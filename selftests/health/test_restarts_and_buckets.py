@@ -11,6 +11,7 @@ from selftests.health.harness import reply
 
 REAL_KUBELET = (Path(__file__).parents[1] / "components/captures/kubelet-1.34.out").read_text()
 SYNCS = 'kubelet_pod_worker_duration_seconds_sum{operation_type="sync"}'
+OWN_POLLS = 'code="500",host="[::1]:6443",method="GET"'
 EARLIER = timedelta(hours=3)
 # The nodes' clocks are far behind, which must not hide a restart.
 FIRST_START = 1_700_000_000
@@ -21,10 +22,10 @@ def kubelet(text, started=FIRST_START):
     return api_answers(f"{WORKER}/proxy/metrics", f"{text}\nprocess_start_time_seconds {started}")
 
 
-def api_server(good, bad, started):
+def api_server(good, bad, started, labels='code="500"'):
     lines = [
         f'rest_client_requests_total{{code="200"}} {good}',
-        f'rest_client_requests_total{{code="500"}} {bad}',
+        f"rest_client_requests_total{{{labels}}} {bad}",
         f"process_start_time_seconds {started}" if started else "",
     ]
     return reply("rke-cp02", "6443/metrics", "\n".join(lines))
@@ -72,6 +73,29 @@ def test_a_share_of_errors_covers_one_process_and_needs_enough_requests(
     lab.run("H35", api_server(100, 10, started and FIRST_START), ago=EARLIER)
     findings = lab.run("H35", api_server(good, bad, started)).findings
     assert [finding.observed[:6] for finding in findings] == ([share] if share else [])
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("labels", "codes"),
+    [
+        # A real API server counted its own polls of /readyz with these labels while it started.
+        (OWN_POLLS, []),
+        ('code="503",host="[::1]:6443",method="GET"', ["H35.client-errors"]),
+        ('code="500",host="hook.default.svc:443",method="POST"', ["H35.client-errors"]),
+    ],
+)
+def test_the_polls_of_a_starting_api_server_are_not_errors(lab, labels, codes):
+    lab.run("H35", api_server(100, 0, FIRST_START), ago=EARLIER)
+    findings = lab.run("H35", api_server(700, 600, SECOND_START, labels)).findings
+    assert [finding.code for finding in findings] == codes
+
+
+@pytest.mark.thorough
+def test_the_same_failed_requests_of_a_kubelet_are_errors(lab):
+    lab.run("H34", kubelet(""), ago=EARLIER)
+    result = lab.run("H34", kubelet(f"rest_client_requests_total{{{OWN_POLLS}}} 600"))
+    assert [finding.code for finding in result.findings] == ["H34.client-errors"]
 
 
 @pytest.mark.thorough

@@ -683,7 +683,9 @@ H35.terminated:
 H35.client-errors:
   policy: [caused-by-key-rotation]
   meaning: An API server's own requests get server errors.
-  limit: It warns above {api_error_percent} % of a day's requests.
+  limit: >-
+    It warns above {api_error_percent} % of a day's requests. A GET with status 500 does not count,
+    because every start of the server causes those.
   repair: >-
     Find the webhook or the aggregated API that fails in the API server's log, and repair its pods.
   effects: [changes-etcd]

@@ -48,6 +48,9 @@ if TYPE_CHECKING:
 
 # An API server answers every probe with 500 while it starts. H35 checks its readiness separately.
 _SERVER_ERROR: Final = r'^(?!.*\bsubresource="/(?:readyz|livez|healthz)).*\bcode="5\d\d"'
+# It also polls its own /readyz ten times a second until then, and a client's counter has no path.
+# Its other requests to itself that fail this way are still counted among its responses.
+_API_CLIENT_ERROR: Final = r'^(?!.*\bcode="500".*\bmethod="GET").*\bcode="5\d\d"'
 WEBHOOK_CALLS_METRIC: Final = "apiserver_admission_webhook_request_total"
 WEBHOOK_REJECTIONS_METRIC: Final = "apiserver_admission_webhook_rejection_count"
 _CURL_TIMED_OUT: Final = 28
@@ -171,7 +174,7 @@ def _check_kubelet(
             yield _warn(
                 code, name, f"{observed}, expected at most {limits.kubelet_slow_percent:g} %"
             )
-    yield from _check_client(ctx, "H34.client-errors", name, metrics)
+    yield from _check_client(ctx, "H34.client-errors", name, metrics, _SERVER_ERROR)
 
 
 def _measure_slow_share(
@@ -288,7 +291,7 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     ):
         if percent := _measure_bad_share(ctx, f"{code} {name}", metrics, counts, limit):
             yield _warn(code, name, f"{percent:.1f} % {message}, expected at most {limit:g} %")
-    yield from _check_client(ctx, "H35.client-errors", name, metrics)
+    yield from _check_client(ctx, "H35.client-errors", name, metrics, _API_CLIENT_ERROR)
     outages = int(metrics.count("aggregator_unavailable_apiservice_total"))
     growth = measure_process_growth(ctx, f"aggregated {name}", outages, metrics.start_time)
     if growth > limits.aggregated_api_errors:
@@ -296,10 +299,12 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         yield _warn("H35.aggregated", name, message, ("H22.unavailable",))
 
 
-def _check_client(ctx: HealthContext, code: str, name: str, metrics: Metrics) -> Iterator[Finding]:
-    """Warn if too many of a component's own API requests got 5xx errors."""
+def _check_client(
+    ctx: HealthContext, code: str, name: str, metrics: Metrics, error_labels: str
+) -> Iterator[Finding]:
+    """Warn if too many of a component's own API requests have labels that match the pattern."""
     metric = "rest_client_requests_total"
-    counts = metrics.count(metric, _SERVER_ERROR), metrics.count(metric)
+    counts = metrics.count(metric, error_labels), metrics.count(metric)
     limit = ctx.limits.api_error_percent
     if percent := _measure_bad_share(ctx, f"{code} {name}", metrics, counts, limit):
         observed = f"{percent:.1f} % of its requests as an API client got 5xx errors"

@@ -74,6 +74,13 @@ def test_gate_deferred_without_a_cluster_is_due_once_there_is_one():
     )
 
 
+def test_gate_deferred_for_servers_that_had_not_joined_is_due_after_the_restore(story):
+    status = get_status(story.decide("0.8", "DEFERRED").restore(), "0.8")
+    assert not status.counts_as_done
+    assert status.invalid_reason == f"does not count: {OLDER}"
+    assert get_status(story.decide("0.8"), "0.8").counts_as_done
+
+
 def test_gates_before_a_restore_stay_done_but_satisfy_no_dependent(story):
     status = get_status(story.decide("C.1").restore(), "C.1")
     assert (status.counts_as_done, status.is_satisfied, status.invalid_reason.split(";")[0]) == (

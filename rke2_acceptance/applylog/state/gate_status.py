@@ -157,7 +157,10 @@ class StatusEvaluator:
         if invalid_reason := self._find_invalid_reason(gate, record):
             return GateStatus(gate, node, record, invalid_reason)
         if key not in self._current.records:
-            counts_as_done = self._rules.stays_done_after_restore(gate)
+            # A gate of the runbook that has deferred itself has proved nothing that could stay.
+            is_deferred = record.verdict is Verdict.DEFERRED
+            is_owed = is_deferred and not (record.adopted or gate.is_declared)
+            counts_as_done = self._rules.stays_done_after_restore(gate) and not is_owed
             reason = self._explain_predates_restore(counts_as_done)
             return GateStatus(gate, node, record, reason, satisfied and counts_as_done)
         if satisfied and (prerequisite := self._find_failed_prerequisite(gate, record)):

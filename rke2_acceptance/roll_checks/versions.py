@@ -16,6 +16,7 @@ from rke2_acceptance.components.restore.verification import ContainerRuntime
 from rke2_acceptance.findings.repairs import Effect
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import count_and_name
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.units import (
     Units,
@@ -68,22 +69,25 @@ def check_rke2_version(roll: RollContext) -> Query[Findings]:
         roll.query(Units).rke2_in_utc.subquery(node),
         or_unknown(installation.process_version.subquery(node)),
     )
+    pending_hint = _advise_on_pending_node(roll)
+    code = FindingCode.OUT_OF_TURN if pending_hint else ""
     if binary != target:
         observed = f"the rke2 binary on disk is {binary}"
-        hint = _advise_on_pending_node(roll) or Fix(
+        hint = pending_hint or Fix(
             f"install {target} on {node.name}, and then restart {unit.name}", Effect.STOPS_NODE
         )
-        return (Finding(observed, where=node.name, expected=f"expected {target}", hint=hint),)
+        expected = f"expected {target}"
+        return (Finding(observed, where=node.name, expected=expected, hint=hint, code=code),)
     if unit.sub not in {"running", "start"}:
         return check_unit_running(unit, node.name)
     if require_known(process) == target:
         return ()
     observed = f"{target} is installed, but RKE2 was not restarted: the process is still {process}"
-    hint = _advise_on_pending_node(roll) or Fix(
+    hint = pending_hint or Fix(
         f"on {node.name}: sudo systemctl restart {unit.name.removesuffix('.service')}",
         Effect.STOPS_NODE,
     )
-    return (Finding(observed, where=node.name, hint=hint),)
+    return (Finding(observed, where=node.name, hint=hint, code=code),)
 
 
 def _advise_on_pending_node(roll: RollContext) -> str:

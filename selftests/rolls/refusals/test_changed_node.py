@@ -85,6 +85,8 @@ def test_a_restart_is_advised_only_for_a_reserved_node(binary, is_reserved):
     (finding,) = run_check(versions.check_rke2_version(context), (binary, RUNNING, OLD))
     assert ("restart" in finding.hint) == is_reserved
     assert ("`rke2-acceptance upgrade next`" in finding.hint) != is_reserved
+    # The card of a step that is out of turn offers no rollback.
+    assert (finding.code == "out-of-turn") != is_reserved
 
 
 def test_an_unknown_version_of_the_process_is_inconclusive():

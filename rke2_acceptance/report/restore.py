@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.applylog.escaping import escape_invisible_and_newlines, to_single_line
 from rke2_acceptance.applylog.restore import ACCEPTED, COMMANDS, HEADLINE, ROWS
 from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.report.advice import add_target_options, get_last_target_options
+from rke2_acceptance.report.advice import add_target_options, get_restore_options
 from rke2_acceptance.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.report.findings import HINT_LABELS, as_list, summarize_findings
 
@@ -33,7 +33,7 @@ def build_restore_cards(records: Sequence[GateRecord], log: LogState) -> list[Ca
     ]
     if not failed:
         return [_build_permission_card(records)]
-    options = get_last_target_options(log)
+    options = get_restore_options(log)
     cards = [_build_problem_card(record, options, is_alone=len(failed) == 1) for record in failed]
     # Whoever is asked to accept or authorize something must see what would be lost.
     _add_rows(cards[-1].rows, (record for record in records if record not in failed))

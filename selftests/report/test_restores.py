@@ -20,6 +20,7 @@ from rke2_acceptance.components.backup.losses import Losses
 from rke2_acceptance.monitoring.restore import add_restore
 from rke2_acceptance.monitoring.result import build_result
 from rke2_acceptance.report import restore_summary
+from rke2_acceptance.report.advice import get_drill_advice
 from rke2_acceptance.report.console import format_status_lines
 from rke2_acceptance.report.layout import format_cards
 from rke2_acceptance.report.pages import render
@@ -344,6 +345,19 @@ def test_the_json_matches_the_printed_schema(runs, capsys):
     assert output["next"] == {"kind": "action", "description": "Start it", "nodes": [SERVER.name]}
     assert output["restore"]["kept"] == [f"{SERVER.name}: /db/etcd-before-first"]
     assert {node["state"] for node in output["nodes"]} == {"observed", "unknown"}
+
+
+def test_advice_during_a_rehearsed_restore_keeps_the_scenario():
+    options = "--lab --scenario=lost.yaml"
+    story = LogBuilder().add(LineKind.RUN_START, command=f"rke2-acceptance restore next {options}")
+    story.add(LineKind.STEP, step="the restore is open", open_restore="first")
+    assert get_drill_advice(story.log).step == f"rke2-acceptance restore status {options}"
+
+    command = "rke2-acceptance restore abandon --back=rke-cp02"
+    finding = {"seen": "rke-cp02 is declared off, but answers", "look": f"run `{command}`"}
+    record = build_record("restore.next.state", "FAIL", found={"findings": [finding]})
+    (card,) = build_restore_cards([record], story.log)
+    assert card.rows["next"] == [f"run `{command} {options}`"]
 
 
 def test_a_printed_command_keeps_its_spaces_and_is_not_wrapped():

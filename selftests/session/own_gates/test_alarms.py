@@ -206,4 +206,8 @@ def test_every_id_gives_a_valid_unit_name_of_its_own():
 def test_advice_keeps_the_scenario_file_that_simulates_a_users_software(story, option, expected):
     command = f"pytest --lab {option} --scenario=vip-on-two -m gate_shop"
     story.add(LineKind.RUN_START, **story.lines[0].fields, command=command)
+    finish(story, "FAIL")
+    assert get_advice(story).endswith(f" --lab {expected}")
+
+    story.add(LineKind.RUN_START, "later", command="pytest -m health --lab --scenario=dead.yaml")
     assert get_advice(story).endswith(f" --lab {expected}")

@@ -58,7 +58,8 @@ class Stage:
 
         return Sampler(
             build_probes(self.link(), VIP, PORT, self.certificates.client),
-            SamplingSchedule(0.05, 5.0),
+            # The wait for a baseline takes its limit, in real time, from this timeout.
+            SamplingSchedule(0.05, 60.0),
             sink=self.records.append,
             on_change=lambda _change: None,
             clock=clock,

@@ -67,9 +67,16 @@ def list_gate_statuses(log: LogState) -> list[GateStatus]:
 
 def waits_for_restore(status: GateStatus, log: LogState) -> bool:
     """Return whether the gate was deferred, and the restore test would still invalidate it."""
-    is_deferred = status.record is not None and status.record.verdict is Verdict.DEFERRED
     has_restore = log.rules.restore_gate in log.historical.records
-    return is_deferred and not (has_restore or log.current.has_workers or status.gate.is_declared)
+    is_restore_ahead = not (has_restore or log.current.has_workers)
+    return is_restore_ahead and _has_deferred_itself(status.gate, status.record)
+
+
+def _has_deferred_itself(gate: Gate, record: GateRecord | None) -> bool:
+    """Return whether a gate of the runbook ran too early, so that it is due after a restore."""
+    if record is None or record.adopted or gate.is_declared:
+        return False
+    return record.verdict is Verdict.DEFERRED
 
 
 class StatusEvaluator:
@@ -157,10 +164,8 @@ class StatusEvaluator:
         if invalid_reason := self._find_invalid_reason(gate, record):
             return GateStatus(gate, node, record, invalid_reason)
         if key not in self._current.records:
-            # A gate of the runbook that has deferred itself has proved nothing that could stay.
-            is_deferred = record.verdict is Verdict.DEFERRED
-            is_owed = is_deferred and not (record.adopted or gate.is_declared)
-            counts_as_done = self._rules.stays_done_after_restore(gate) and not is_owed
+            stays_done = self._rules.stays_done_after_restore(gate)
+            counts_as_done = stays_done and not _has_deferred_itself(gate, record)
             reason = self._explain_predates_restore(counts_as_done)
             return GateStatus(gate, node, record, reason, satisfied and counts_as_done)
         if satisfied and (prerequisite := self._find_failed_prerequisite(gate, record)):

@@ -20,7 +20,7 @@ from rke2_acceptance.components.backup.losses import Losses
 from rke2_acceptance.monitoring.restore import add_restore
 from rke2_acceptance.monitoring.result import build_result
 from rke2_acceptance.report import restore_summary
-from rke2_acceptance.report.advice import get_drill_advice
+from rke2_acceptance.report.advice import get_drill_advice, make_command_formatter
 from rke2_acceptance.report.console import format_status_lines
 from rke2_acceptance.report.layout import format_cards
 from rke2_acceptance.report.pages import render
@@ -347,12 +347,29 @@ def test_the_json_matches_the_printed_schema(runs, capsys):
     assert {node["state"] for node in output["nodes"]} == {"observed", "unknown"}
 
 
-def test_advice_during_a_rehearsed_restore_keeps_the_scenario():
-    options = "--lab --scenario=lost.yaml"
-    story = LogBuilder().add(LineKind.RUN_START, command=f"rke2-acceptance restore next {options}")
-    story.add(LineKind.STEP, step="the restore is open", open_restore="first")
-    assert get_drill_advice(story.log).step == f"rke2-acceptance restore status {options}"
+def start_rehearsed_step(options):
+    command = f"rke2-acceptance restore next {options}"
+    return LogBuilder().add(LineKind.RUN_START, command=command, gates=["restore.next.state"])
 
+
+@pytest.mark.parametrize("health_options", ["--lab", "--lab --scenario=network/underlay-mtu"])
+def test_all_advice_keeps_the_scenario_until_a_rehearsed_restore_has_ended(health_options):
+    options = "--lab --scenario=lost.yaml"
+    story = start_rehearsed_step(options)
+    story.add(LineKind.STEP, step="the restore is open", open_restore="first")
+    story.add(LineKind.RUN_START, "later", command=f"pytest -m health {health_options}")
+    assert get_drill_advice(story.log).step == f"rke2-acceptance restore status {options}"
+    assert make_command_formatter(story.log)("-m", "health") == f"pytest -m health {options}"
+
+    story.add(LineKind.STEP, step="the restore has ended", open_restore="")
+    assert make_command_formatter(story.log)("-m", "health") == "pytest -m health --lab"
+
+
+@pytest.mark.parametrize("open_restore", ["", "first"])
+def test_the_card_of_a_rehearsed_restore_keeps_the_scenario(open_restore):
+    options = "--lab --scenario=lost.yaml"
+    story = start_rehearsed_step(options)
+    story.add(LineKind.STEP, step="the restore is open", open_restore=open_restore)
     command = "rke2-acceptance restore abandon --back=rke-cp02"
     finding = {"seen": "rke-cp02 is declared off, but answers", "look": f"run `{command}`"}
     record = build_record("restore.next.state", "FAIL", found={"findings": [finding]})

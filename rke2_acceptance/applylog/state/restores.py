@@ -236,6 +236,13 @@ class _StepRun:
     lines: list[LogLine] = field(default_factory=list)
 
 
+def get_restore_step(run_start: LogLine) -> str | None:
+    """Return the step of a restore that a `run-start` line begins, or None for any other run."""
+    first_gate = next(iter(list_or_empty(run_start.fields.get("gates"))), "")
+    match = _STEP_OF_GATE.fullmatch(str(first_gate))
+    return match[1] if match else None
+
+
 class RestoreHistory:
     """The restores of a log.
 
@@ -281,14 +288,13 @@ class RestoreHistory:
 
     def _start_run(self, line: LogLine) -> None:
         """Begin to collect the lines of a run, if it is a step of a restore."""
-        first_gate = next(iter(list_or_empty(line.fields.get("gates"))), "")
-        if match := _STEP_OF_GATE.fullmatch(str(first_gate)):
+        if step := get_restore_step(line):
             # What a killed run has accepted still counts, unless that run was a `before`.
             for earlier in self._unfinished.values():
                 has_opened = any(OPEN_RESTORE in other.fields for other in earlier.lines)
                 if earlier.lines and (earlier.step != "before" or has_opened):
                     self._assign_lines(earlier)
-            self._unfinished[line.run] = _StepRun(match[1], str(line.fields.get("operator")))
+            self._unfinished[line.run] = _StepRun(step, str(line.fields.get("operator")))
 
     def _assign_lines(self, run: _StepRun) -> None:
         """Add the run's lines to the restore that they name, or else to the open one."""

@@ -211,3 +211,8 @@ def test_advice_keeps_the_scenario_file_that_simulates_a_users_software(story, o
 
     story.add(LineKind.RUN_START, "later", command="pytest -m health --lab --scenario=dead.yaml")
     assert get_advice(story).endswith(f" --lab {expected}")
+
+    story.add(LineKind.RUN_START, "blocked", command="pytest -m gate_shop --lab")
+    blocked = build_record("shop.1", "BLOCKED", title="It fails over.")
+    story.add(LineKind.GATE, "blocked", identity=IDENTITY, **blocked.to_fields())
+    assert get_advice(story).endswith(f" --lab {expected}")

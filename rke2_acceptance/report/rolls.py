@@ -274,6 +274,9 @@ def build_roll_problem_cards(
         # The same command would be refused again, and the hint has the one whose turn it is.
         is_out_of_turn = _is_out_of_turn(card.records[0])
         card.follow_up = {"re-run": [run.command]} if needs_command and not is_out_of_turn else {}
+        if is_out_of_turn and run.step == "node":
+            # The gate's own text advises a repair, which such a node does not need.
+            card.rows.pop("means", None)
         card.footer = _format_stop_instruction(run, card.records[0], log)
     is_after_change = run.procedure == "upgrade" and run.step in {"node", "after", "watch"}
     if (

@@ -92,8 +92,10 @@ class RollLog:
             command=" ".join(["rke2-acceptance upgrade", step, *arguments, "--lab"]),
         )
 
-    def gate(self, gate, node=None, verdict="PASS", summary="as expected"):
-        record = GateRecord(gate, node, Verdict(verdict), summary, self.now, 1.0, stop="Repair it.")
+    def gate(self, gate, node=None, verdict="PASS", summary="as expected", **fields):
+        record = GateRecord(
+            gate, node, Verdict(verdict), summary, self.now, 1.0, stop="Repair it.", **fields
+        )
         return self.add(LineKind.GATE, **record.to_fields())
 
     def event(self, name, node=None, **data):

@@ -104,6 +104,17 @@ def test_a_run_ends_with_the_answer_of_its_step():
     ]
 
 
+def test_a_node_that_is_not_reserved_needs_neither_a_repair_nor_a_rollback():
+    finding = {"seen": "it runs the old version", "look": "reserve it", "code": "out-of-turn"}
+    log = RollLog().open().start("node", FIRST)
+    log.gate("node.version", FIRST, "FAIL", found={"findings": [finding]}).end()
+    assert format_result(log).splitlines() == [
+        f"STOP  node.version[{FIRST}]  it runs the old version",
+        "  next    reserve it",
+        "Do not start another node.",
+    ]
+
+
 def test_show_names_the_roll_and_its_events():
     (run,) = history.group_by_run(RollLog().start("next").event("reserved", FIRST).lines)
     text = "\n".join(console.format_run_lines(run, None))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -45,6 +46,10 @@ _NODE_FAILURE_CODES: Final = frozenset(
 _HANG_CODES: Final = frozenset({"H10.unresponsive", "H13.runtime"})
 """A program that hangs logs nothing, and the errors of the other programs are only its effects."""
 _SNAPSHOT_CODES: Final = frozenset({"H5.failed", "H5.overdue", "H6.upload", "H6.no-copy"})
+_FAILED_STATIC_POD: Final = re.compile(
+    r"H17\.(?:crash-loop|not-ready|restarts) kube-system/"
+    r"(?:etcd|kube-(?:apiserver|scheduler|proxy)|(?:kube|cloud)-controller-manager)-(?P<node>.+)"
+)
 _EXAMINED_WARNINGS: Final = (
     "H32.failed ",
     "H32.cron-job ",
@@ -199,6 +204,9 @@ class Examiner:
                 names = [node.name for node in cluster.api_servers]
             elif finding.code == "H17.static-pod":
                 names = [cause.removeprefix(node_cause("")) for cause in finding.symptom_of]
+            elif static_pod := _FAILED_STATIC_POD.fullmatch(finding.id):
+                topic = Topic.STATIC_PODS
+                names = [static_pod["node"]]
             else:
                 continue
             for name in set(names) - self._health_results.keys():
@@ -209,7 +217,7 @@ class Examiner:
             explanations += [
                 msgspec.structs.replace(row, findings=tuple(ids_by_node[row.node]))
                 for row in examine_nodes(cluster, self.run.client, nodes, topic=topic)
-                if row.logged
+                if row.logged or (topic is Topic.STATIC_PODS and (row.examined or row.suspect))
             ]
         return explanations
 

@@ -60,6 +60,10 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
             examined.append(_describe_stop(evidence) or result)
         suspicion = next(_list_suspicions(node, evidence, lines, refusal), Suspicion())
         examined = [text for text in examined if text != suspicion.cause]
+    elif topic is Topic.STATIC_PODS:
+        causes = evidence.host.causes
+        suspicion = _suspect_findings(causes) if causes else Suspicion()
+        examined = [*map(_describe_finding, causes[1:_MAX_VIOLATIONS]), *evidence.host.observations]
     else:
         # The ports are not reported here, so the repair must not refer to them.
         without_ports = replace(evidence, ports={}, has_blocked_port=False)
@@ -79,7 +83,7 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
     killall = f"`{format_killall_command(node, state.paths)}`"
     steps = [reword(step, step.replace(_KILLALL, killall)) for step in suspicion.fix]
     situation = Situation(evidence.is_restore_open, evidence.measured, evidence.endangered_mounts)
-    has_host_cause = topic is None and bool(evidence.host.causes)
+    has_host_cause = topic in {None, Topic.STATIC_PODS} and bool(evidence.host.causes)
     return Explanation(
         node.name,
         logged=tuple(logged),
@@ -127,6 +131,9 @@ def _reduce_logs(
     node: Node, evidence: Evidence, topic: Topic | None
 ) -> tuple[list[DecisiveLine], list[str]]:
     """Return the decisive lines, and a sentence for each reason why logs could not be read."""
+    if topic is Topic.STATIC_PODS:
+        # The pod's own log is read when the pod is examined.
+        return [], []
     state = evidence.state
     logs = {}
     unread: dict[str, list[str]] = {}

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.query import Query
 
-_HARMFUL_AFTER_START: Final = {"read-only", "execution-denied", "port-in-use"}
+_HARMFUL_AFTER_START: Final = {"read-only", "execution-denied", "port-in-use", "localhost-unknown"}
 """The rules that also explain a failure of a node on which RKE2 has finished starting."""
 
 

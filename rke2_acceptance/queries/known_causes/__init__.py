@@ -66,6 +66,7 @@ class Topic(StrEnum):
     MANIFESTS = "manifests"
     RESTARTS = "restarts"
     SNAPSHOTS = "snapshots"
+    STATIC_PODS = "static-pods"
 
 
 class DisruptiveRepair(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

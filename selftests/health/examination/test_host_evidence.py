@@ -33,6 +33,7 @@ OTHER_ADDRESS = {"node-ip": "10.9.9.9"}
         (build_host(NO_ROUTE, {"node-ip": "192.168.1.10"}), [], [], "no default route"),
         (build_host(NO_ROUTE | RUNNING), [], [], "neither a default route"),
         (build_host({"mount": "/ ro"} | RUNNING), ["read-only"], [], ""),
+        (build_host({"localhost": (2, "")} | RUNNING), ["localhost-unknown"], [], ""),
         (build_host({"apparmor_parser": ""}), [], ["apparmor-parser"], ""),
         (build_host({}, OTHER_ADDRESS), [], ["address-not-on-host"], ""),
         (build_host({}, OTHER_ADDRESS, node=AGENT), [], [], ""),

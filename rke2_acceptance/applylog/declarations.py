@@ -93,6 +93,12 @@ def describe_changed_code(gate_id: str, failed_digest: object, passed_digest: ob
     )
 
 
+def has_other_code(gate: gates.Gate, record: GateRecord) -> bool:
+    """Return whether the code of a user's gate has been edited since the record was written."""
+    recorded = record.facts.get(DIGEST_FACT)
+    return bool(recorded and gate.code_digest) and recorded != gate.code_digest
+
+
 def has_other_claim(gate: gates.Gate, record: GateRecord) -> bool:
     """Return whether a user's gate has changed its claim since, as when gates are renumbered."""
     if not gate.is_declared:

@@ -4,19 +4,58 @@ from __future__ import annotations
 
 import ast
 import hashlib
+import warnings
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from pathlib import Path
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 _IGNORED_FIELDS: Final = frozenset({"ctx", "kind", "type_comment"})
+_ASSERTING_CALLS: Final = frozenset({"fail", "raises", "check_output", "run_expect", "require"})
 
 
-def index_decorated_functions(tree: ast.Module) -> dict[int, Function]:
-    """Return the module's functions by the line of each of their decorators."""
+class SourceIndex:
+    """Finds the definitions that a user's functions use. It parses each file once."""
+
+    def __init__(self) -> None:
+        self._parse = cache(_parse_file)
+        self.get_functions = cache(lambda path: index_functions(self._parse(path)))
+        self._index_files = cache(lambda paths: index_definitions(map(self._parse, paths)))
+        self.select_helpers = cache(self._select_helpers)
+
+    def find_used(self, function: Function, path: Path, helpers: tuple[Path, ...]) -> set[ast.AST]:
+        """Return a function of this file, and what it uses there and in the helper modules."""
+        indexes = [self._index_files((path,)), self._index_files(helpers)]
+        return find_used_definitions(function, indexes)
+
+    def locate(self, definition: ast.AST, paths: Iterable[Path]) -> Path:
+        """Return the one of these files that contains the definition."""
+        return next(path for path in paths if definition in ast.walk(self._parse(path)))
+
+    def _select_helpers(self, paths: tuple[Path, ...]) -> tuple[Path, ...]:
+        """Return the files, except for test files that none of them imports."""
+        imported = {name for path in paths for name in list_imported_modules(self._parse(path))}
+        return tuple(
+            path for path in paths if not path.name.startswith("test_") or path.stem in imported
+        )
+
+
+def _parse_file(path: Path) -> ast.Module:
+    """Return a file's syntax tree, which is empty for a file that Python could not import."""
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            return ast.parse(path.read_bytes())
+    except (OSError, SyntaxError, ValueError, RecursionError):
+        return ast.parse("")
+
+
+def index_functions(tree: ast.Module) -> dict[int, Function]:
+    """Return the module's functions by their line, and by that of each of their decorators."""
     functions = (node for node in _list_definitions(tree) if isinstance(node, Function))
-    return {decorator.lineno: node for node in functions for decorator in node.decorator_list}
+    return {part.lineno: node for node in functions for part in (node, *node.decorator_list)}
 
 
 def has_body(function: Function) -> bool:
@@ -42,13 +81,25 @@ def _can_fail(statements: Iterable[ast.stmt]) -> bool:
     return False
 
 
-def find_tuple_assertion(function: Function) -> ast.Assert | None:
-    """Return the first `assert (condition, message)`, which is true whatever its condition is."""
-    for node in ast.walk(function):
+def find_container_assertion(definition: ast.AST) -> ast.Assert | None:
+    """Return the first `assert` of a tuple, list or generator, which its contents cannot fail."""
+    for node in ast.walk(definition):
         match node:
-            case ast.Assert(test=ast.Tuple(elts=[_, *_])):
+            case ast.Assert(test=ast.GeneratorExp()):
                 return node
+            case ast.Assert(test=ast.Tuple(elements) | ast.List(elements)):
+                if not all(isinstance(element, ast.Starred) for element in elements):
+                    return node
     return None
+
+
+def has_assertion(definition: ast.AST) -> bool:
+    """Return whether the code has an `assert`, a `raise`, or a call that does the same."""
+    return any(
+        isinstance(node, ast.Assert | ast.Raise)
+        or (isinstance(node, ast.Attribute) and node.attr in _ASSERTING_CALLS)
+        for node in ast.walk(definition)
+    )
 
 
 def list_imported_modules(tree: ast.Module) -> set[str]:
@@ -123,14 +174,15 @@ def _list_used_names(root: ast.AST) -> Iterator[str]:
                 yield node.name
 
 
-def compute_digest(function: Function, indexes: Sequence[Mapping[str, list[ast.AST]]]) -> str:
-    """Return the SHA-256 of a test and of the definitions that it uses, directly or indirectly.
+def find_used_definitions(
+    function: Function, indexes: Sequence[Mapping[str, list[ast.AST]]]
+) -> set[ast.AST]:
+    """Return a function and the definitions that it uses, directly or indirectly.
 
-    Comments, docstrings, formatting, the order of the definitions and the version of Python do not
-    affect it. Names are not resolved to one module, so it can cover too much.
+    Names are not resolved to one module, so the result can have too much.
 
     Args:
-        function: The test.
+        function: A test or a fixture.
         indexes: The results of `index_definitions` in which to look up the names that it uses.
     """
     used: set[ast.AST] = {function}
@@ -140,7 +192,15 @@ def compute_digest(function: Function, indexes: Sequence[Mapping[str, list[ast.A
         nodes = {node for index in indexes for name in names for node in index.get(name, ())}
         pending += nodes - used
         used |= nodes
-    texts = sorted(" ".join(_serialize(node)) for node in used)
+    return used
+
+
+def compute_digest(definitions: Iterable[ast.AST]) -> str:
+    """Return the SHA-256 of a test's definitions.
+
+    Comments, docstrings, formatting, their order and the version of Python do not affect it.
+    """
+    texts = sorted(" ".join(_serialize(node)) for node in definitions)
     return hashlib.sha256("\n".join(texts).encode()).hexdigest()
 
 

@@ -8,10 +8,14 @@ from __future__ import annotations
 import ast
 import os
 import warnings
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from msgspec.structs import replace
+
 from rke2_acceptance import gates
+from rke2_acceptance.gates import code
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.names import expand_host_name
 from rke2_acceptance.procedure.declarations import (
@@ -63,6 +67,7 @@ def read_declarations(cluster: Cluster | None) -> Declarations:
         files += found
     phases: list[PhaseDeclaration] = []
     declared: list[GateDeclaration] = []
+    paths: list[Path] = []
     built_in: dict[str, GateDeclaration] = {}
     for path in dict.fromkeys(files):
         source = _SourceFile(path, cluster)
@@ -75,13 +80,32 @@ def read_declarations(cluster: Cluster | None) -> Declarations:
                 built_in[gate.id] = gate
             else:
                 declared.append(gate)
+                paths.append(path)
     excess = [phase.location for phase in phases[_MAX_PHASES:]]
     excess += (gate.location for gate in declared[_MAX_GATES:])
     if excess:
         problem = f"at most {_MAX_PHASES} phases and {_MAX_GATES} gates can be declared"
         raise DeclarationError(excess[0], f"{problem}; combine some")
     claims = gates.list_edited_claims({gate.id: gate.claim for gate in built_in.values()})
-    return Declarations(tuple(phases), tuple(declared), claims)
+    return Declarations(tuple(phases), tuple(_add_digests(declared, paths, cluster)), claims)
+
+
+def _add_digests(
+    declared: Sequence[GateDeclaration], paths: Sequence[Path], cluster: Cluster | None
+) -> Iterator[GateDeclaration]:
+    """Yield each gate with the digest of its code, so that the log shows any gate's edits."""
+    index = code.SourceIndex()
+    list_files = cache(lambda root: tuple(list_python_files(root)))
+    for gate, path in zip(declared, paths, strict=True):
+        function = index.get_functions(path).get(int(gate.location.rpartition(":")[2]))
+        helpers = index.select_helpers(list_files(find_helper_directory(path, cluster)))
+        digest = code.compute_digest(index.find_used(function, path, helpers)) if function else ""
+        yield replace(gate, digest=digest)
+
+
+def find_helper_directory(path: Path, cluster: Cluster | None) -> Path:
+    """Return the directory of gates that contains the file, or else the file's own directory."""
+    return next(filter(path.is_relative_to, list_gate_directories(cluster)), path.parent)
 
 
 def list_python_files(directory: Path) -> list[Path]:

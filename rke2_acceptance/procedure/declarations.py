@@ -31,6 +31,7 @@ class GateDeclaration(Struct, frozen=True, omit_defaults=True):
     Attributes:
         after: The gates and phases for which it waits, besides those for which its phase waits.
         removed_on: The date on which a run found that the test no longer exists.
+        digest: The digest of the test's code, and of the definitions that it uses.
     """
 
     id: str
@@ -43,6 +44,7 @@ class GateDeclaration(Struct, frozen=True, omit_defaults=True):
     creates: bool = False
     deferrable: bool = False
     removed_on: str = ""
+    digest: str = ""
 
 
 class Declarations(Struct, frozen=True, omit_defaults=True):

@@ -250,6 +250,7 @@ class _Extension:
             needs_previous_phase=not follows_restore,
             requires=frozenset([Part.AGENTS] if needs_agents else []),
             declared_at=_clean(declared.location),
+            code_digest=declared.digest,
         )
 
 

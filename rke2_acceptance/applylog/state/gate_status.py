@@ -10,10 +10,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import cached_property, partial
+from typing import Final
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.declarations import has_other_claim
+from rke2_acceptance.applylog.declarations import has_other_claim, has_other_code
 from rke2_acceptance.applylog.describe import Attestation
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
@@ -29,6 +30,8 @@ from rke2_acceptance.procedure.gate import Step
 from rke2_acceptance.procedure.procedure import TaskGraph
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.workstation.installation import COMMAND
+
+EDITED_NOTE: Final = "its code has changed since its PASS"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +61,18 @@ class GateStatus:
             and self.record.verdict.satisfies_dependents
             and not self.invalid_reason
         )
+
+    @property
+    def is_edited(self) -> bool:
+        """Return whether the verdict counts, although the gate's code has changed since."""
+        return bool(self.is_satisfied and self.record and has_other_code(self.gate, self.record))
+
+    @property
+    def note(self) -> str | None:
+        """Return what a reader must know besides the verdict, if anything."""
+        if self.is_edited:
+            return EDITED_NOTE
+        return self.invalid_reason or self.caveat
 
 
 def list_gate_statuses(log: LogState) -> list[GateStatus]:
@@ -453,6 +468,11 @@ class GateEvidence:
         return self.record is not None and self.record.verdict in {Verdict.FAIL, Verdict.UNKNOWN}
 
     @property
+    def shows_note(self) -> bool:
+        """Return whether the note says why this is no evidence, or weaker evidence."""
+        return bool(self.note) and (not self.is_satisfied or self.note == EDITED_NOTE)
+
+    @property
     def date_text(self) -> str:
         """Return when the gate ran, or when and by whom it was attested. It is empty if neither."""
         if self.record is None:
@@ -472,7 +492,7 @@ class GateEvidence:
         if self.record is None:
             return f"{self.key} not run"
         text = f"{self.key} {self.record.verdict} {self.date_text}"
-        return f"{text} ({self.note})" if self.note and not self.is_satisfied else text
+        return f"{text} ({self.note})" if self.shows_note else text
 
 
 @dataclass(frozen=True, slots=True)
@@ -516,7 +536,7 @@ def compute_done_progress(log: LogState) -> DoneProgress:
             status.key,
             status.record,
             status.counts_as_done,
-            status.invalid_reason or status.caveat,
+            status.note,
             status.later_proof,
         )
         by_gate.setdefault(status.gate.id, []).append(proof)

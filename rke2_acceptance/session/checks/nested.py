@@ -24,6 +24,7 @@ from rke2_acceptance.session.checks import collection, with_suite
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
 from rke2_acceptance.session.entry import has_gate_decorator
 from rke2_acceptance.session.marks import CUSTOM_CHECK, IS_NESTED
+from rke2_acceptance.session.own_gates import inspection
 from rke2_acceptance.session.state import SIGNAL_HANDLER
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ def collect_checks(session: pytest.Session, files: CheckFiles) -> list[pytest.It
         items = collector.collect()
     if collector.problems:
         raise InconclusiveError(format_findings(collector.problems))
+    inspection.inspect_tests(config, items)
     return items
 
 

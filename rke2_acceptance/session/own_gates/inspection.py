@@ -1,10 +1,10 @@
-"""Inspects the source of the selected gates: whether each has a body, and its digest."""
+"""Inspects the source of the selected tests for mistakes with which they could never fail."""
 
 from __future__ import annotations
 
 import ast
 import inspect
-import warnings
+import sys
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -13,90 +13,121 @@ import pytest
 
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.gates import code
-from rke2_acceptance.gates.sources import format_location, list_gate_directories, list_python_files
+from rke2_acceptance.gates.sources import TESTS_DIR, find_helper_directory, format_location
 from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.session.checks import truth_values
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.workstation.installation import PACKAGE_DIR, SUITE_DIR
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
-DIGEST: Final = pytest.StashKey[str]()
-"""The digest of the code of a user's gate."""
+    from rke2_acceptance.inventory.cluster import Cluster
+
 _BODY_PROBLEM: Final = pytest.StashKey[Finding]()
 
 
-def inspect_gates(items: Iterable[pytest.Item]) -> None:
-    """Inspect the gates' tests now, because their files may be edited during a long run."""
-    parse = cache(_parse_file)
-    index_file = cache(lambda path: code.index_definitions([parse(path)]))
-    index_functions = cache(lambda path: code.index_decorated_functions(parse(path)))
-    index_helpers = cache(
-        lambda root: code.index_definitions(map(parse, _list_helpers(root, parse)))
-    )
+def inspect_tests(config: pytest.Config, items: Iterable[pytest.Item]) -> None:
+    """Inspect the tests now, because their files may be edited during a long run."""
+    truth_values.refuse_bare_objects(config)
+    inspector = _Inspector()
     for item in items:
-        gate = get_gate(item)
-        if gate is None or not isinstance(item, pytest.Function):
-            continue
-        if gate.is_declared:
-            path = item.path
-            line = int(gate.declared_at.rpartition(":")[2])
-        else:
-            compiled = inspect.unwrap(item.function).__code__
-            # A built-in test that refers to any name has a body, which saves parsing its file.
-            if compiled.co_names:
-                continue
-            path = Path(compiled.co_filename)
-            line = compiled.co_firstlineno
-        function = index_functions(path).get(line)
-        if function is None:
-            continue
-        if problem := _check_body(function, format_location(path, function.lineno)):
+        if isinstance(item, pytest.Function) and (problem := inspector.find_problem(item)):
             item.stash[_BODY_PROBLEM] = problem
-        if gate.is_declared:
-            indexes = [index_file(path), index_helpers(_find_root(item))]
-            item.stash[DIGEST] = code.compute_digest(function, indexes)
 
 
 def require_body(item: pytest.Item) -> None:
-    """Raise `InconclusiveError` if the gate's test would pass without having checked anything."""
+    """Raise `InconclusiveError` if the test would pass without having checked anything."""
     if problem := item.stash.get(_BODY_PROBLEM, None):
         raise InconclusiveError(problem)
 
 
-def _check_body(function: code.Function, location: str) -> Finding | None:
-    """Return a finding if a call of the test would check nothing, or else None."""
-    if not code.has_body(function):
-        hint = Fix("write its assertions, or have it take `statement` to make it a sign-off")
-        return Finding(f"the test at {location} has no body, so it checks nothing", hint=hint)
-    # pytest refuses a generator itself, unless a decorator hides it.
-    if code.is_generator(function):
-        hint = Fix("move the `yield` to a fixture")
-        return Finding(f"the test at {location} is a generator, so its body never runs", hint=hint)
-    if assertion := code.find_tuple_assertion(function):
-        observed = f"the test at {location} asserts a tuple, which is always true"
-        hint = Fix(f"remove the outer parentheses of the `assert` in line {assertion.lineno}")
-        return Finding(observed, hint=hint)
-    return None
+class _Inspector:
+    """Looks at tests together with the helpers and fixtures that they use."""
+
+    def __init__(self) -> None:
+        self._index = code.SourceIndex()
+        self._list_helpers = cache(
+            lambda directory: self._index.select_helpers(_list_imported_files(directory))
+        )
+
+    def find_problem(self, item: pytest.Function) -> Finding | None:
+        """Return a finding if a call of the test would check nothing, or else None."""
+        gate = get_gate(item)
+        compiled = getattr(inspect.unwrap(item.function), "__code__", None)
+        if gate and gate.is_declared:
+            path = item.path
+            line = int(gate.declared_at.rpartition(":")[2])
+        elif compiled is None or (compiled.co_names and item.path.is_relative_to(TESTS_DIR)):
+            # A built-in test that refers to any name has a body, which saves parsing its file.
+            return None
+        else:
+            path = Path(compiled.co_filename)
+            line = compiled.co_firstlineno
+        function = self._index.get_functions(path).get(line)
+        if function is None:
+            return None
+        cluster = item.config.stash.get(CLUSTER, None)
+        location = format_location(path, function.lineno)
+        if gate and not (code.has_body(function) or self._has_asserting_fixture(item, cluster)):
+            hint = Fix("write its assertions, or have it take `statement` to make it a sign-off")
+            return Finding(f"the test at {location} has no body, so it checks nothing", hint=hint)
+        # pytest refuses a generator itself, unless a decorator hides it.
+        if code.is_generator(function):
+            observed = f"the test at {location} is a generator, so its body never runs"
+            return Finding(observed, hint=Fix("move the `yield` to a fixture"))
+        helpers = self._list_helpers(find_helper_directory(path, cluster))
+        problems = [
+            _describe_assertion(assertion, self._index.locate(definition, (path, *helpers)))
+            for definition in self._index.find_used(function, path, helpers)
+            if (assertion := code.find_container_assertion(definition))
+        ]
+        return min(problems, default=None)
+
+    def _has_asserting_fixture(self, item: pytest.Function, cluster: Cluster | None) -> bool:
+        """Return whether a fixture of the user's, which the test asks for, does the checking."""
+        for fixture in _list_requested_fixtures(item):
+            compiled = inspect.unwrap(fixture).__code__
+            path = Path(compiled.co_filename)
+            if any(map(path.is_relative_to, (PACKAGE_DIR, SUITE_DIR / "fixtures"))):
+                continue
+            if function := self._index.get_functions(path).get(compiled.co_firstlineno):
+                helpers = self._list_helpers(find_helper_directory(path, cluster))
+                if any(map(code.has_assertion, self._index.find_used(function, path, helpers))):
+                    return True
+        return False
 
 
-def _find_root(item: pytest.Item) -> Path:
-    """Return the directory of gates that contains the test, or else the test's own directory."""
-    directories = list_gate_directories(item.config.stash.get(CLUSTER, None))
-    return next(filter(item.path.is_relative_to, directories), item.path.parent)
+def _describe_assertion(assertion: ast.Assert, path: Path) -> Finding:
+    """Return the finding for an `assert` of a tuple, a list or a generator."""
+    location = format_location(path, assertion.lineno)
+    if isinstance(assertion.test, ast.Tuple):
+        kind = "a tuple"
+        hint = Fix("remove the outer parentheses of that `assert`")
+    else:
+        kind = "a list" if isinstance(assertion.test, ast.List) else "a generator"
+        hint = Fix("assert each condition, or put `all(…)` around them")
+    return Finding(f"{location} asserts {kind}, which is always true", hint=hint)
 
 
-def _list_helpers(root: Path, parse: Callable[[Path], ast.Module]) -> list[Path]:
-    """Return the Python files below a directory, except for test files that no file imports."""
-    paths = list_python_files(root)
-    imported = {name for path in paths for name in code.list_imported_modules(parse(path))}
-    return [path for path in paths if not path.name.startswith("test_") or path.stem in imported]
+def _list_requested_fixtures(item: pytest.Function) -> Iterator[Callable[..., object]]:
+    """Yield the fixtures that a test names, and theirs. An autouse fixture is not its claim."""
+    info = item._fixtureinfo
+    marked = (name for marker in item.iter_markers("usefixtures") for name in marker.args)
+    names = [*info.argnames, *marked]
+    for name in names:
+        for definition in info.name2fixturedefs.get(name, ())[-1:]:
+            names += [argument for argument in definition.argnames if argument not in names]
+            yield definition.func
 
 
-def _parse_file(path: Path) -> ast.Module:
-    """Return a file's syntax tree, which is empty for a file that Python could not import."""
-    try:
-        with warnings.catch_warnings(action="ignore"):
-            return ast.parse(path.read_bytes())
-    except (OSError, SyntaxError, ValueError, RecursionError):
-        return ast.parse("")
+def _list_imported_files(directory: Path) -> tuple[Path, ...]:
+    """Return the loaded modules below a directory, except for installed packages."""
+    prefix = f"{directory}/"
+    files = (
+        getattr(module, "__dict__", {}).get("__file__") for module in list(sys.modules.values())
+    )
+    paths = {Path(file) for file in files if isinstance(file, str) and file.startswith(prefix)}
+    own = (path for path in paths if "site-packages" not in path.relative_to(directory).parts)
+    return tuple(sorted(path for path in own if not path.is_relative_to(PACKAGE_DIR)))

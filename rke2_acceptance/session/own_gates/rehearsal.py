@@ -10,6 +10,7 @@ import json
 import re
 import sys
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,7 +20,7 @@ from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import shorten
+from rke2_acceptance.messages.text import format_first_names, sanitize, shorten
 from rke2_acceptance.queries.findings import Finding, format_findings
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate
@@ -28,7 +29,11 @@ from rke2_acceptance.session.state import RUN
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
-_FIXTURE_FINDINGS: Final = pytest.StashKey[dict[str, list[Finding]]]()
+_FIXTURE_GAPS: Final[pytest.StashKey[dict[str, _Gaps]]] = pytest.StashKey()
+_QUESTIONS: Final = pytest.StashKey[dict[Finding, list[str]]]()
+_QUESTION: Final = re.compile(
+    r"\b(?:command -v|which|type|dpkg-query|dpkg -[ls]|systemctl (?:is-\w+|show|status)) [^;&|\n]*"
+)
 _API_REQUEST: Final = re.compile(r"(GET|POST|PUT|PATCH|DELETE) /\S*")
 _RESOURCE_REQUEST: Final = re.compile(
     r"(?P<method>\w+) /apis?/(?P<version>v1|[\w.-]+/v\w+)(?:/namespaces/(?P<namespace>[\w-]+))?"
@@ -114,20 +119,44 @@ def collect_missing_kinds(findings: list[Finding]) -> Iterator[None]:
         yield
 
 
+def is_question(entry: dict[str, Any]) -> bool:
+    """Return whether a command in the lab's log only asked about the software that is absent."""
+    questions = " ".join(_QUESTION.findall(entry["command"]))
+    rest = _QUESTION.sub("", entry["command"])
+    names = [text.split()[-1].removesuffix(".service") for text in entry.get("absent", ())]
+    return "unknown" not in entry and all(name in questions and name not in rest for name in names)
+
+
+@dataclass
+class _Gaps:
+    """What a test or a fixture has used although the lab does not simulate it.
+
+    Attributes:
+        questions: The commands that only asked whether something is installed or running, each
+            with what the lab lacks. "No" is a valid answer if the gate passes with it.
+    """
+
+    findings: list[Finding] = field(default_factory=list)
+    questions: dict[Finding, list[str]] = field(default_factory=dict)
+
+
 @contextmanager
-def _collect_unsimulated(config: pytest.Config, findings: list[Finding]) -> Iterator[None]:
-    """Add a finding for each command in the block that the lab has marked in its log."""
+def _collect_unsimulated(config: pytest.Config, gaps: _Gaps) -> Iterator[None]:
+    """Add each command in the block that the lab has marked in its log."""
     path = Path(config.option.inventory).with_name("commands.jsonl")
     start = path.stat().st_size
     try:
-        with collect_missing_kinds(findings):
+        with collect_missing_kinds(gaps.findings):
             yield
     finally:
         with path.open("rb") as log:
             log.seek(start)
             entries = [json.loads(line) for line in log if line.endswith(b"\n")]
-        marked = (entry for entry in entries if "unknown" in entry or "absent" in entry)
-        findings += map(describe_unsimulated, marked)
+        for entry in entries:
+            if "absent" in entry and is_question(entry):
+                gaps.questions[describe_unsimulated(entry)] = entry["absent"]
+            elif "absent" in entry or "unknown" in entry:
+                gaps.findings.append(describe_unsimulated(entry))
 
 
 def _is_rehearsed(item: pytest.Item) -> bool:
@@ -137,20 +166,26 @@ def _is_rehearsed(item: pytest.Item) -> bool:
 
 
 @contextmanager
-def _override_outcome(findings: list[Finding]) -> Iterator[None]:
-    """Raise `InconclusiveError` if there are findings after the block, however it has ended."""
+def _override_outcome(item: pytest.Item) -> Iterator[_Gaps]:
+    """Raise `InconclusiveError` if the block has depended on a gap, however it has ended."""
+    questions = item.stash.setdefault(_QUESTIONS, {})
+    gaps = _Gaps(questions=questions)
+    findings = gaps.findings
     try:
-        yield
+        yield gaps
     except UndoFailedError as error:
+        findings += questions
         if not findings:
             raise
         # The failed undo keeps its own record, but the lab's answers have confirmed nothing.
         reason = format_findings([*dict.fromkeys(findings), str(error)])
         raise UndoFailedError(reason, confirmed=False, original_error=None) from error
     except (Exception, pytest.fail.Exception):
+        findings += questions
         if not findings:
             raise
     if findings:
+        questions.clear()
         raise InconclusiveError(format_findings(dict.fromkeys(findings)))
 
 
@@ -162,9 +197,9 @@ def pytest_fixture_setup(
     config = request.config
     if not (config.option.lab and RUN in config.stash):
         return (yield)
-    findings: list[Finding] = []
-    config.stash.setdefault(_FIXTURE_FINDINGS, {})[fixturedef.argname] = findings
-    with _collect_unsimulated(config, findings):
+    gaps = _Gaps()
+    config.stash.setdefault(_FIXTURE_GAPS, {})[fixturedef.argname] = gaps
+    with _collect_unsimulated(config, gaps):
         return (yield)
 
 
@@ -173,24 +208,29 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None]:
     """Keep a gate from running if one of its fixtures has used something that is not simulated."""
     if not _is_rehearsed(item):
         return (yield)
-    by_fixture = item.config.stash.setdefault(_FIXTURE_FINDINGS, {})
-    findings: list[Finding] = []
-    with _override_outcome(findings):
+    by_fixture = item.config.stash.setdefault(_FIXTURE_GAPS, {})
+    with _override_outcome(item) as gaps:
         try:
             return (yield)
         finally:
-            for name in getattr(item, "fixturenames", ()):
-                findings += by_fixture.get(name, ())
+            for name in filter(by_fixture.__contains__, getattr(item, "fixturenames", ())):
+                gaps.findings += by_fixture[name].findings
+                gaps.questions |= by_fixture[name].questions
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Make the gate UNKNOWN if this stage of its test uses something that is not simulated."""
-    if not _is_rehearsed(item):
+    run = get_run(item)
+    if run is None or not _is_rehearsed(item):
         return (yield)
-    findings: list[Finding] = []
-    with _override_outcome(findings), _collect_unsimulated(item.config, findings):
-        return (yield)
+    with _override_outcome(item) as gaps, _collect_unsimulated(item.config, gaps):
+        yield
+    names = dict.fromkeys(name for absent in gaps.questions.values() for name in absent)
+    if names and (gate := get_gate(item)):
+        absent = sanitize(format_first_names(list(names), 3), 200)
+        run.add_note(f"{gate.id}: the lab answered that this is absent: {absent}. Hosts may differ")
+    return None
 
 
 pytest_runtest_teardown = pytest_runtest_call

@@ -59,8 +59,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         # The test may take `statement` without calling it.
         run.require_statement()
     if not (gate.attested or attempt.attested):
-        if digest := item.stash.get(inspection.DIGEST, None):
-            attempt.facts[DIGEST_FACT] = digest
+        if gate.code_digest:
+            attempt.facts[DIGEST_FACT] = gate.code_digest
         inspection.require_body(item)
     if attempt.drill_admitted and gate.is_user_code:
         if not uses_suite_fixture(item, "drill_context"):

@@ -5,7 +5,6 @@ import ast
 import pytest
 
 from rke2_acceptance.gates import code
-from rke2_acceptance.session.own_gates import inspection
 
 HELPER = """
 def read_mode(host):
@@ -32,8 +31,10 @@ def test_other():
 def compute_digest(source=SOURCE, helper=HELPER):
     trees = [ast.parse(source), ast.parse(helper)]
     line = source[: source.index("@gate")].count("\n") + 1
-    function = code.index_decorated_functions(trees[0])[line]
-    return code.compute_digest(function, [code.index_definitions(trees)])
+    function = code.index_functions(trees[0])[line]
+    return code.compute_digest(
+        code.find_used_definitions(function, [code.index_definitions(trees)])
+    )
 
 
 def test_the_digest_is_the_same_on_every_version_of_python():
@@ -104,12 +105,15 @@ def test_which_tests_are_generators(body, expected):
         ('assert (size == 3, "wrong size")', True),
         ('assert size == 3, "wrong size"', False),
         ("assert (size, 1) == (3, 1)", False),
+        ("assert [size == 3]", True),
+        ("assert (size == 3 for size in sizes)", True),
+        ("assert [size for size in sizes if size]", False),
+        ("assert [*sizes]", False),
     ],
 )
 def test_an_assertion_of_a_tuple_is_refused(body, is_refused):
     function = ast.parse(f"def test():\n    {body}").body[0]
-    problem = inspection._check_body(function, "test_a.py:1")
-    assert ("always true" in (problem or "")) is is_refused
+    assert bool(code.find_container_assertion(function)) is is_refused
 
 
 @pytest.mark.parametrize(
@@ -119,5 +123,5 @@ def test_a_test_file_counts_as_a_helper_if_it_is_imported(tmp_path, statement):
     (tmp_path / "test_a.py").write_text(statement)
     (tmp_path / "test_b.py").write_text("LIMIT = 3")
     (tmp_path / "conftest.py").touch()
-    helpers = inspection._list_helpers(tmp_path, inspection._parse_file)
+    helpers = code.SourceIndex().select_helpers(tuple(sorted(tmp_path.iterdir())))
     assert [path.name for path in helpers] == ["conftest.py", "test_b.py"]

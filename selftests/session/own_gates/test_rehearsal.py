@@ -11,7 +11,11 @@ from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.redaction.replies import learn_from_reply
 from rke2_acceptance.queries import secrets
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
-from rke2_acceptance.session.own_gates.rehearsal import collect_missing_kinds, describe_unsimulated
+from rke2_acceptance.session.own_gates.rehearsal import (
+    collect_missing_kinds,
+    describe_unsimulated,
+    is_question,
+)
 
 
 def get_scenario_entry(command, rc=127):
@@ -39,6 +43,21 @@ def test_the_printed_reply_matches_its_command_and_has_no_secret(command):
     assert not re.search(pattern, "ceph health detail")
     assert not re.search(pattern, "sudo -n /bin/sh -c 'ceph health'")
     assert "s3cr3t" not in pattern
+
+
+@pytest.mark.parametrize(
+    ("command", "absent", "expected"),
+    [
+        ("sudo -n /bin/sh -c 'command -v docker'", "command docker", True),
+        ("dpkg-query -f '${Status}' -W docker-ce", "package docker-ce", True),
+        ("systemctl is-active --quiet ufw", "unit ufw.service", True),
+        ("systemctl stop ufw", "unit ufw.service", False),
+        ("which velero; velero delete; true", "command velero", False),
+        ("which sh && /opt/backup.sh", "command velero", False),
+    ],
+)
+def test_only_a_question_about_software_may_be_answered_with_no(command, absent, expected):
+    assert is_question({"command": command, "absent": [absent]}) is expected
 
 
 def test_an_unknown_resource_gets_an_object_and_another_request_a_reply():
@@ -139,6 +158,9 @@ GATES = '''
     @gate("own.absent", on="{server}")
     def test_absent(host): assert not host.exists("docker")
 
+    @gate("own.present", on="{server}")
+    def test_present(host): assert host.exists("velero")
+
     @gate("own.unit", on="{server}")
     def test_unit(host): assert host.service("iscsid").is_running
 
@@ -175,6 +197,8 @@ def test_a_rehearsal_is_unknown_wherever_the_lab_lacks_something(repository):
     output = repository.run("runbook", *options, status=1)
     verdicts = repository.verdicts
     assert verdicts.pop("own.helper") == "FAIL"
+    assert verdicts.pop(f"own.absent[{server}]") == "PASS"
+    assert "own.absent: the lab answered that this is absent: command docker" in output
     assert list(verdicts.values()) == ["UNKNOWN"] * 8
     assert "limit is 384, expected 256 claim The limit is 256." in output
     assert """- {host: '*', command: '^ceph osd set noout$', stdout: "", rc: 0}""" in output

@@ -1,0 +1,138 @@
+"""Assertions that cannot fail, fixtures that do the checking, and gates that were edited."""
+
+import pytest
+from testinfra.backend.base import CommandResult
+from testinfra.modules.service import Service
+
+from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.session.checks.truth_values import refuse_bare_objects
+
+RESULT = CommandResult(None, 1, b"false", b"", b"")
+
+
+@pytest.fixture
+def run_test(tmp_path, request):
+    """Return a function that runs a test's body, with testinfra's objects as a run has them."""
+
+    class Config:
+        add_cleanup = request.addfinalizer
+
+    def run(body):
+        path = tmp_path / "test_user.py"
+        path.write_text(f"def test(result, service):\n    {body}\n")
+        namespace = {}
+        exec(compile(path.read_text(), path, "exec"), namespace)
+        namespace["test"](RESULT, Service("rke2-server"))
+
+    refuse_bare_objects(Config)
+    return run
+
+
+@pytest.mark.parametrize(
+    ("body", "attribute"),
+    [
+        ("assert result", "succeeded"),
+        ("assert result, result.stderr", "succeeded"),
+        ("assert not service", "is_running"),
+        ("assert result.failed and service", "is_running"),
+        ("assert all(each for each in [result])", "succeeded"),
+        ("assert (\n        result\n    )", "succeeded"),
+    ],
+)
+def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attribute):
+    with pytest.raises(InconclusiveError, match="always true") as error:
+        run_test(body)
+    assert f"`.{attribute}`" in error.value.args[0].hint
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "if result:\n        assert result.failed\n    else:\n        assert False",
+        "assert result and result.rc == 1",
+        "assert result\n    assert result.rc == 1",
+        "assert result is not None",
+        "chosen = result or None\n    assert chosen is result",
+    ],
+)
+def test_other_uses_of_the_truth_value_keep_working(run_test, body):
+    assert run_test(body) is None
+
+
+GATES = """
+    import limits
+    phase("weak", "Weak")
+
+    @pytest.fixture
+    def running(host): assert host.service("rke2-server").is_running
+
+    @pytest.fixture
+    def indirect(running): pass
+
+    @pytest.fixture
+    def value(): return 3
+
+    @gate("weak.command", on="server-1")
+    def test_command(host): assert host.run("false")
+
+    @gate("weak.helper")
+    def test_helper(): limits.require(384)
+
+    @gate("weak.placeholder")
+    def test_placeholder(value): pass
+
+    @gate("weak.fixture", on="server-1")
+    def test_fixture(indirect): pass
+"""
+
+
+@pytest.mark.thorough
+def test_only_a_test_that_can_fail_passes(repository):
+    repository.write(GATES)
+    repository.write("def require(limit): assert (limit == 256, 'wrong')", "limits.py")
+    output = repository.run("runbook", status=1)
+    verdicts = repository.verdicts
+    assert verdicts.pop("weak.fixture[server-1]") == "PASS"
+    assert list(verdicts.values()) == ["UNKNOWN"] * 3
+    assert "runbook/limits.py:2 asserts a tuple" in output
+
+
+@pytest.mark.thorough
+def test_a_custom_check_that_cannot_fail_is_unknown_too(repository):
+    checks = repository.path / "checks"
+    checks.mkdir()
+    (checks / "sizes.py").write_text("def require(size): assert (size == 256, 'wrong')")
+    (checks / "test_own.py").write_text(
+        "import sizes\n"
+        "def test_helper(cluster): sizes.require(384)\n"
+        "def test_file(get_host): assert get_host('server-1').file('/etc/licence')\n"
+    )
+    output = repository.run("checks", status=1)
+    assert "checks/sizes.py:1 asserts a tuple" in output
+    assert "assert its attribute `.exists`" in output
+
+
+EDITED = """
+    phase("one", "First")
+    phase("two", "Second", after="one")
+
+    @gate("one.1")
+    def test_one(): assert {size} > 0
+
+    @gate("two.1")
+    def test_two(): assert 1 > 0
+"""
+
+
+@pytest.mark.thorough
+def test_a_gate_that_was_edited_after_its_pass_is_marked_and_still_counts(repository):
+    repository.write(EDITED.format(size=1))
+    repository.run("-m", "gate_one")
+    assert "edited" not in repository.run("status", is_command=True)
+    repository.write(EDITED.format(size=20))
+    repository.run("-m", "gate_two")
+    status = repository.run("status", is_command=True)
+    assert "edited: one.1: the code has changed since the PASS" in status
+    assert "done phase one, two" in status
+    page = (repository.log_directory / "apply-log.html").read_text()
+    assert page.count("its code has changed since its PASS") >= 1

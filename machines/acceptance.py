@@ -129,6 +129,9 @@ class AcceptanceRun:
             with self.counter.step("a Molecule-style file: the results agree with plain testinfra"):
                 lab.start_lab(lab.get_current_phase() or topology.Phase.ZERO)
                 testinfra_comparison.compare_with_testinfra(self.folder / Stage.TESTINFRA)
+            with self.counter.step("under systemd, a fault and an undo do what they do in `sh -c`"):
+                helper = [sys.executable, "-m", "selftests.machines.real_systemd"]
+                run_command(helper, cwd=dirs.PROJECT_ROOT, timeout=180)
         if selected <= {Stage.PLANS, Stage.SNAPSHOTS, Stage.PREFLIGHT, Stage.TESTINFRA}:
             return
         if selected - STANDALONE_STAGES:

@@ -13,8 +13,11 @@ LOCALE_WARNING = b"bash: warning: setlocale: LC_ALL: cannot change locale (es_ES
 FILLER_BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
 # The unit of a step or an undo of a user's drill. The ids of built-in drills are in upper case.
 USER_DRILL_UNIT = re.compile(r"rke2-(?:drill|undo)-\w+-\w+-[a-z]")
-_USER_DRILL_START = re.compile(
-    rf"systemd-run .*?--unit={USER_DRILL_UNIT.pattern}.*? -- /bin/sh -c "
+# The script of such a unit is on its command line, or is first stored in a file.
+_USER_DRILL_SCRIPT = re.compile(
+    rf"{USER_DRILL_UNIT.pattern}\S*\.sh' sh (?P<stored>.*) && (?:sudo -n )?systemd-run "
+    rf"|systemd-run .*?--unit={USER_DRILL_UNIT.pattern}.*? -- /bin/sh -c (?P<inline>.*)",
+    re.DOTALL,
 )
 # Part of a command that a gate has gained, and the same part of a command that it always sent.
 _ADDED_COMMANDS = {
@@ -122,8 +125,10 @@ def is_meant_for_line(pattern: re.Pattern[str], line: str) -> bool:
 
     Such a unit must exist for the drill to go on, so its script is answered when the unit runs it.
     """
-    start = _USER_DRILL_START.search(line)
-    return bool(pattern.search(line)) and not (start and pattern.search(line, start.end()))
+    if not pattern.search(line):
+        return False
+    script = _USER_DRILL_SCRIPT.search(line)
+    return not (script and pattern.search(script["stored"] or script["inline"]))
 
 
 def is_meant_for_older_command(pattern: re.Pattern[str], line: str) -> bool:

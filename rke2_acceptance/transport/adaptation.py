@@ -41,7 +41,7 @@ _NEEDS_DATA_DIR: Final = re.compile(
     r"\brke2 (?:certificate|secrets-encrypt|etcd-snapshot) [a-z][a-z-]*+(?![^;|&\n]*--data-dir)"
 )
 _KILLALL_COMMAND: Final = re.compile(
-    r"""(^|\bsudo (?:-n )?|-- |[;&|] |-c ['"])((?:/[\w./@+-]*/)?rke2-killall\.sh)"""
+    r"""(^|\bsudo (?:-n )?|-- |[;&|] |-c ['"]+)((?:/[\w./@+-]*/)?rke2-killall\.sh)"""
 )
 
 

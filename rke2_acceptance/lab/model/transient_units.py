@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
+import shlex
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Self
 
 from rke2_acceptance.lab.model import journal
+from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host, SystemdUnit
 from rke2_acceptance.lab.replies import USER_DRILL_UNIT
 from rke2_acceptance.lab.shell.interpreter import Shell
@@ -22,6 +26,7 @@ if TYPE_CHECKING:
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _EXEC_FAILED_EXIT_CODE = 203
 _SIGTERM_STATUS = 15
+_VARIABLE_IN_COMMAND = re.compile(r"\$\$|\$\{(\w+)\}|^\$(\w+)$")
 
 
 class ServiceOutputStream(bytearray):
@@ -110,6 +115,25 @@ def _build_unit(service: TransientService) -> SystemdUnit:
     return SystemdUnit(service.name, " ".join(service.argv), file_state="transient")
 
 
+def _expand_variables(argument: str, variables: dict[str, str]) -> str:
+    """Return an argument as systemd passes it on. A variable that the unit lacks is empty."""
+
+    def expand(match: re.Match[str]) -> str:
+        return "$" if match[0] == "$$" else variables.get(match[1] or match[2], "")
+
+    return _VARIABLE_IN_COMMAND.sub(expand, argument)
+
+
+def _read_user_script(host: Host, argv: tuple[str, ...]) -> str | None:
+    """Return the text that a unit passes to `sh -c`, directly or from its file, or else None."""
+    if argv[1:2] == ("-c",):
+        return argv[-1]
+    with suppress(FileError, IndexError, ValueError):
+        words = shlex.split(host.files.read(argv[1]).decode())
+        return words[words.index("-c") + 1]
+    return None
+
+
 async def _run_service(world: World, host: Host, service: TransientService) -> int:
     """Run a transient service's command and update its systemd unit when it exits."""
     variables = {"PATH": _DEFAULT_PATH, "LANG": "C.UTF-8", "HOME": "/root", "USER": "root"}
@@ -118,8 +142,10 @@ async def _run_service(world: World, host: Host, service: TransientService) -> i
     streams = Streams(out=out, err=err)
     path = shell.find_executable(service.argv[0])
     rc = _EXEC_FAILED_EXIT_CODE
-    is_user_script = USER_DRILL_UNIT.match(service.name) and service.argv[1:2] == ("-c",)
-    line = service.argv[-1] if is_user_script else service.name
+    argv = tuple(_expand_variables(argument, variables) for argument in service.argv)
+    script = _read_user_script(host, argv) if USER_DRILL_UNIT.match(service.name) else None
+    is_user_script = script is not None
+    line = service.name if script is None else script
     replies = world.replies if is_user_script else ()
     if reply := next(
         (item for item in replies if item.matches_host_command(host.name, line)), None
@@ -128,8 +154,11 @@ async def _run_service(world: World, host: Host, service: TransientService) -> i
         out += reply.stdout
         err += reply.stderr
         rc = reply.rc
+        if argv[1] != "-c" and (rc == 0 or service.restart_delay is None):
+            # The reply stands for the whole file, which would have removed itself.
+            await shell.execute(["rm", "-f", argv[1]], streams)
     elif path is not None:
-        rc = await shell.execute_path(path, service.argv, streams)
+        rc = await shell.execute_path(path, argv, streams)
     absent = shell.session.absent if is_user_script else []
     if (shell.session.unsupported or absent) and world.log is not None:
         world.log.write(host.name, line, rc, shell.session.unsupported, absent)

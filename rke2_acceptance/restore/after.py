@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
@@ -12,17 +13,23 @@ from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
 from rke2_acceptance.components.nodes.journal import Journals
-from rke2_acceptance.components.restore.journal import check_journal_becomes_clean
+from rke2_acceptance.components.restore.journal import (
+    check_journal_becomes_clean,
+    check_journal_clean,
+)
 from rke2_acceptance.health import registry
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.messages.text import format_first_names
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.host.tcp import Ports, TcpResult
+from rke2_acceptance.queries.host.units import Units, parse_start_time
 from rke2_acceptance.queries.kube.lists import get_pods
 from rke2_acceptance.queries.kube.objects import parse_response
 from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.queries.requests import KubeGet
+from rke2_acceptance.queries.results import ParseError
 from rke2_acceptance.restore import baselines, conditions, restarts, scripts, settings, takeover
+from rke2_acceptance.restore.private_files import show_private_files
 from rke2_acceptance.restore.summary import record_summary
 from rke2_acceptance.roll_checks.skips import leave_out_nodes
 
@@ -113,9 +120,15 @@ def check_endpoint_serves_snapshot(ctx: RestoreContext) -> Iterator[str]:
 
 
 def check_journal_since_start(ctx: RestoreContext, node: Node) -> Findings:
-    """Return findings about crashes and corruption since the server's printed start."""
+    """Return findings about crashes and corruption since the server's start."""
     since = ctx.observation.nodes[node.name].started_at
+    # A server that has joined by itself was running before the restore recorded its start.
+    if unit_start := ctx.query(Units).rke2_in_utc(node).started:
+        with suppress(ParseError):
+            since = min(since, int(parse_start_time(unit_start).timestamp()))
     read_journal = partial(ctx.query(Journals).for_node.refresh, node, since)
+    if not ctx.request.may_wait:
+        return check_journal_clean(read_journal(), ctx.limits, 0)
     return check_journal_becomes_clean(read_journal, ctx.wait, ctx.limits, 0)
 
 
@@ -178,7 +191,8 @@ def check_no_server_left_off(ctx: RestoreContext) -> Iterator[Finding]:
         yield Finding(
             f"{node.name} is still off, and may have {problem}",
             level=level,
-            hint=f"boot it alone, with RKE2 disabled, and add `--back={node.name}` to `next`\n"
+            hint=f"boot it while the other nodes that are off stay off, and at once add "
+            f"`--back={node.name}` to `next`, which prints how to stop its RKE2 and let it rejoin\n"
             f'if it is wiped, add `--destroyed="{node.name}: HOW" --authorize=NAME` to `after`',
         )
 
@@ -237,6 +251,7 @@ def complete_attempt(ctx: RestoreContext) -> None:
         notes.append("A Plan stays held until you remove its label plan.upgrade.cattle.io/NAME.")
     ctx.show("note", notes)
     ctx.show("kept", conditions.list_preserved_data(attempt, ctx.observation))
+    show_private_files(ctx)
 
 
 def list_lost_registration_addresses(ctx: RestoreContext) -> Iterator[str]:

@@ -148,8 +148,9 @@ class _Restore:
         yield build_stop(survivors.check_copy_is_current(self.attempt, self.observation))
         yield self._save_databases()
         yield from self._prepare_stopped_nodes()
-        note = "Once it has restored the snapshot, there is no way back. `next` waits for it."
-        title = f"Reset etcd to the snapshot on {self.first.name}"
+        source = "the kept data" if self.attempt.keeps_data else "the snapshot"
+        note = f"Once it has restored {source}, there is no way back. `next` waits for it."
+        title = f"Reset etcd to {source} on {self.first.name}"
         yield build_action(title, [self.first], "reset", note=note)
 
     def _check_attempt_can_continue(self) -> Iterator[Finding]:
@@ -306,7 +307,8 @@ class _Restore:
         is_uploaded = exists and first.uploaded_digest == self.attempt.digest
         note = "Files in config.yaml.d correct `server` and the token. Your own stay as they are."
         if not (is_uploaded or "reset" in first.markers):
-            title = f"Copy the verified snapshot to {first.name}"
+            source = "the kept data" if self.attempt.keeps_data else "the verified snapshot"
+            title = f"Copy {source} to {first.name}"
             yield Action(
                 title, (NodeCommand(first.name, "upload"), *commands), note if commands else ""
             )

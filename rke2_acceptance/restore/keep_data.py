@@ -26,6 +26,7 @@ from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.secrets import without_traceback
 from rke2_acceptance.restore import conditions, survivors
 from rke2_acceptance.restore.positions import describe_read_error, read_positions
+from rke2_acceptance.restore.private_files import remove_stale_parts
 from rke2_acceptance.restore.sources import compute_sha256, list_numbered_paths
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ _MAX_NAME_LENGTH: Final = 200
 
 def obtain_copy(ctx: RestoreContext) -> Path:
     """Make a snapshot of the newest database on the workstation, and return its path, or raise."""
+    remove_stale_parts(ctx)
     if path := _find_copy_of_open_restore(ctx):
         return path
     ctx.require(survivors.check_quorum_is_lost(ctx.observation))
@@ -236,7 +238,7 @@ def _create_private_file(ctx: RestoreContext) -> Iterator[tuple[BinaryIO, Path]]
     try:
         if directory == ctx.run.workspace.path:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        descriptor, name = tempfile.mkstemp(".part", "kept-data-", directory)
+        descriptor, name = tempfile.mkstemp(f".{os.getpid()}.part", "kept-data-", directory)
         try:
             with os.fdopen(descriptor, "wb") as file:
                 yield file, Path(name)

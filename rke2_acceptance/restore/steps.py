@@ -17,6 +17,7 @@ from rke2_acceptance.restore import conditions, failures, restarts, startup, tak
 from rke2_acceptance.restore.actions import Action, Decision, Done, NodeCommand, Stop, Wait
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.decision import choose_next, estimate_action_count
+from rke2_acceptance.restore.private_files import remove_stale_parts, show_private_files
 from rke2_acceptance.restore.rollback_checks import INSTALLER_FILE
 from rke2_acceptance.restore.rolls import end_open_roll
 from rke2_acceptance.restore.summary import record_summary
@@ -44,6 +45,7 @@ def resume_attempt(ctx: RestoreContext) -> None:
     ctx.facts["attempt"] = stored.id
     ctx.log_statements()
     takeover.continue_attempt(ctx, stored)
+    remove_stale_parts(ctx)
     _record_returned_servers(ctx)
     if ctx.request.authorized_by:
         ctx.authorize()
@@ -161,6 +163,8 @@ def require_way_back(ctx: RestoreContext) -> None:
     ctx.log_progress()
     record_summary(ctx, decision)
     ctx.conclude("No restore is open on the nodes that are on, and none of them is guarded.")
+    remove_stale_parts(ctx)
+    show_private_files(ctx)
 
 
 def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Decision]) -> Decision:

@@ -305,7 +305,7 @@ def test_a_database_that_has_become_the_newest_stops_the_restore(lab, last_step,
         assert lab.world.hosts[lagging].files.exists(DATABASE)
     else:
         assert begin(lab, replaced={attempt.id: "as advised"}, **options).server == lagging
-        assert f"Reset etcd to the snapshot on {lagging}" in lab.advance("reset").headline
+        assert f"Reset etcd to the kept data on {lagging}" in lab.advance("reset").headline
 
 
 @pytest.mark.parametrize(

@@ -103,6 +103,28 @@ def was_restarted_by_roll(ctx: HealthContext, node: str, since: datetime) -> boo
     return has_passed or node in roll.reserved_nodes
 
 
+def count_restarts_by_restores(
+    ctx: HealthContext, container: ContainerStatus, since: datetime
+) -> int:
+    """Return how many restarts of one of the platform's containers the log's restores explain.
+
+    A restore restarts it once, and again whenever an old server has come back. Nothing is explained
+    unless the container last ended while a restore was under way.
+    """
+    end = container.last_state.terminated
+    ended_at = end.finished_at if end else None
+    restores = [
+        restore
+        for restore in ctx.restores
+        if (restore.has_reset or restore.stopped_at) and (restore.ended_at or ctx.now) > since
+    ]
+    if ended_at is None or not any(
+        restore.first_seen <= ended_at <= (restore.ended_at or ctx.now) for restore in restores
+    ):
+        return 0
+    return sum(1 + restore.attempt.restart_round for restore in restores)
+
+
 def list_planned_reboots(rolls: RollHistory) -> dict[str, list[datetime]]:
     """Return when each node passed the gates of the logged rolls that rebooted it."""
     reboots: dict[str, list[datetime]] = {}

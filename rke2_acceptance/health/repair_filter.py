@@ -56,7 +56,8 @@ class Situation:
     """What was measured about the place of a repair.
 
     Attributes:
-        is_restore_open: Whether that node or a server has the start guard of a restore.
+        is_restore_open: Whether the log has an open restore, or that node or a server has the
+            start guard of one.
         measured: The preconditions that hold. One that is unknown does not.
         endangered_mounts: The mounts with RKE2's data that `rke2-killall.sh` could remove.
         is_about_tenant: Whether the repair is for a workload outside the platform.
@@ -158,7 +159,7 @@ def filter_findings(
         if effects & _NEEDS_SPARE_QUORUM and measure(_can_spare_each, nodes, is_urgent):
             confirmed.add(Precondition.ETCD_CAN_SPARE_NODE)
         is_tenant = is_tenant_namespace(finding.namespace, ctx.cluster.platform_namespaces)
-        is_restore_open = measure(_is_restore_open, nodes, is_urgent)
+        is_restore_open = ctx.has_open_restore or measure(_is_restore_open, nodes, is_urgent)
         situation = Situation(is_restore_open, confirmed, is_about_tenant=is_tenant)
         printed = filter_repair(steps, situation)
         if printed == steps:

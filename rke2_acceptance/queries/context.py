@@ -95,6 +95,7 @@ class Context:
         now: The time with which the check compares the cluster's timestamps.
         facts: The facts to store in the check's line in the log.
         wait: Polls, and shows progress on the terminal.
+        has_open_restore: Whether the log has a restore of which the servers show no end.
     """
 
     cluster: Cluster
@@ -103,6 +104,7 @@ class Context:
     now: datetime
     facts: dict[str, Any]
     wait: Wait = field(default=end_speculation, kw_only=True)
+    has_open_restore: bool = field(default=False, kw_only=True)
 
     @property
     def limits(self) -> Limits:

@@ -93,6 +93,7 @@ def _summarize_attempt(attempt: Attempt, taken_at: datetime | None) -> AttemptSu
         authorized_until=attempt.authorized_until,
         replaces=list(attempt.replaces),
         keeps_data=attempt.keeps_data,
+        restart_round=attempt.restart_round,
         statements=[
             *(Statement("accepted", name, text) for name, text in attempt.accepted.items()),
             *(Statement("off", name, text) for name, text in attempt.off.items()),

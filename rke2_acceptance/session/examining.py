@@ -173,9 +173,14 @@ class Examiner:
             from rke2_acceptance.health.examination.chains import ObjectExaminer
             from rke2_acceptance.health.examination.object_reader import ObjectReader
 
-            ctx = Context(cluster, client, "", datetime.now(UTC) + cluster.clock_offset, {})
+            now = datetime.now(UTC) + cluster.clock_offset
+            ctx = Context(cluster, client, "", now, {}, has_open_restore=self._has_open_restore())
             self._objects = ObjectExaminer(ObjectReader(ctx))
         return self._objects.explain(findings)
+
+    def _has_open_restore(self) -> bool:
+        """Return whether the log has an open restore, whose guards may be out of reach."""
+        return bool(self.run.ledger.read().open_restore)
 
     def _list_disrupted_nodes(self) -> set[str]:
         """Return the names of the nodes on which other runs are performing a drill."""
@@ -216,7 +221,13 @@ class Examiner:
             nodes = [node for node in cluster.nodes if node.name in ids_by_node]
             explanations += [
                 msgspec.structs.replace(row, findings=tuple(ids_by_node[row.node]))
-                for row in examine_nodes(cluster, self.run.client, nodes, topic=topic)
+                for row in examine_nodes(
+                    cluster,
+                    self.run.client,
+                    nodes,
+                    topic=topic,
+                    has_open_restore=self._has_open_restore(),
+                )
                 if row.logged or (topic is Topic.STATIC_PODS and (row.examined or row.suspect))
             ]
         return explanations
@@ -246,7 +257,13 @@ class Examiner:
             used = sum(cluster.node(name).role is role for name in results)
             of_role = [node for node in nodes if node.role is role]
             limit = max(0, MAX_NODES - used)
-            for explanation in examine_nodes(cluster, self.run.client, of_role, limit=limit):
+            for explanation in examine_nodes(
+                cluster,
+                self.run.client,
+                of_role,
+                limit=limit,
+                has_open_restore=self._has_open_restore(),
+            ):
                 results[explanation.node] = explanation
         return [
             msgspec.structs.replace(results[name], findings=tuple(ids))
@@ -294,4 +311,6 @@ class Examiner:
         nodes = dict.fromkeys([*suspects, *servers])
         # Refreshing would repeat a login that has just been refused or has timed out.
         client = self.run.client if is_inconclusive else RefreshingClient(self.run.client)
-        return examine_nodes(cluster, client, nodes, has_failed=has_failed)
+        return examine_nodes(
+            cluster, client, nodes, has_failed=has_failed, has_open_restore=self._has_open_restore()
+        )

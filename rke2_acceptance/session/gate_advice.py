@@ -12,6 +12,7 @@ from rke2_acceptance.health.repair_filter import filter_findings
 from rke2_acceptance.procedure.run_kinds import find_run_kind
 from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.findings import format_findings, split_into_findings
+from rke2_acceptance.session.restore.ended import find_open_restore
 
 if TYPE_CHECKING:
     from rke2_acceptance.session.outcomes import GateAttempt
@@ -27,7 +28,9 @@ def filter_gate_advice(run: RunState, attempt: GateAttempt, error: Exception) ->
     # A login that has just failed is not repeated, and before the API exists there is no restore.
     is_early = gate.phase in run.graph.steps and not run.graph.rules.has_api_access(gate.phase)
     may_send = not isinstance(error, InconclusiveError) and not is_early
-    ctx = Context(run.cluster, PathLookupClient(run.cluster, run.client), "", datetime.now(UTC), {})
+    client = PathLookupClient(run.cluster, run.client)
+    has_open_restore = bool(find_open_restore(run) if may_send else run.ledger.read().open_restore)
+    ctx = Context(run.cluster, client, "", datetime.now(UTC), {}, has_open_restore=has_open_restore)
     findings = split_into_findings(error)
     filtered = filter_findings(findings, ctx, may_send=may_send)
     if filtered != findings:

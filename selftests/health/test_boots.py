@@ -5,8 +5,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from rke2_acceptance.applylog.state.restores import AttemptSummary, LoggedRestore
 from rke2_acceptance.applylog.state.rolls import LoggedRoll, RollHistory
 from rke2_acceptance.health.boots import Boots, list_planned_reboots
+from rke2_acceptance.health.checks.pods import check_restarts
 from rke2_acceptance.queries.kube.pod_model import ContainerStatus
 from selftests.health.cluster_changes import WORKER, container, pod
 from selftests.health.harness import merge
@@ -89,3 +91,16 @@ def test_a_roll_explains_one_restart_of_a_static_pod_on_its_node(lab, node, coun
     restarted = merge("Pod", status, namespace="kube-system", name=f"etcd-{node}")
     lab.run("H17", ago=timedelta(hours=1))
     assert lab.run("H17", restarted, roll=roll).value("container_restarts") == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "count", "expected"),
+    [("kube-system/dns", 1, 0), ("kube-system/dns", 3, 2), ("shop/web", 1, 1)],
+)
+def test_a_restore_explains_one_restart_of_the_platforms_containers(lab, name, count, expected):
+    began = datetime.now(UTC) - timedelta(hours=1)
+    restore = LoggedRestore(AttemptSummary("one"), began, began, has_reset=True)
+    status = container(restarts=count, lastState={"terminated": STOPPED | {"finishedAt": "now-5m"}})
+    restarted = pod(name, status, metadata={"uid": "u"}, startTime="now-2h")
+    parts = [lambda ctx: check_restarts(replace(ctx, restores=[restore]))]
+    assert lab.run("H17", restarted, parts=parts).value("container_restarts") == expected

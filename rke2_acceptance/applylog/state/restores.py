@@ -65,6 +65,7 @@ class AttemptSummary(msgspec.Struct):
     replaces: list[str] = []
     statements: list[Statement] = []
     keeps_data: bool = False
+    restart_round: int = 0
 
 
 class NodeProgress(msgspec.Struct):

@@ -9,9 +9,15 @@ from rke2_acceptance.applylog.health.history import DAY, find_previous_reading
 from rke2_acceptance.findings.repairs import Effect
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import is_recent, needs_api
-from rke2_acceptance.health.boots import Boots, record_boots, was_restarted_by_roll
+from rke2_acceptance.health.boots import (
+    Boots,
+    count_restarts_by_restores,
+    record_boots,
+    was_restarted_by_roll,
+)
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.resources import measure_growth_since_boot
+from rke2_acceptance.health.policy import is_tenant_namespace
 from rke2_acceptance.health.sandboxes import check_sandboxes, find_blocking_events
 from rke2_acceptance.messages.text import format_age, format_count, format_first_names
 from rke2_acceptance.queries.context import Measurement, node_cause
@@ -282,7 +288,7 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _count_restarts(ctx: HealthContext, pod: PodSummary, boots: Boots) -> int:
-    """Return the highest number of restarts of one container in 24 hours, apart from boots."""
+    """Return the highest number of restarts of one container in 24 hours that nothing explains."""
     # The API object of a static pod can be recreated while its containers keep their counts.
     key, started = (str(pod), None) if pod.owner == "Node" else (pod.uid, pod.started)
     counts = []
@@ -300,6 +306,8 @@ def _count_restarts(ctx: HealthContext, pod: PodSummary, boots: Boots) -> int:
             # A start of RKE2 can restart a static pod whose manifest has not changed, as etcd's.
             if not explained and pod.owner == "Node":
                 explained = int(was_restarted_by_roll(ctx, pod.node, since))
+            if not is_tenant_namespace(pod.namespace, ctx.cluster.platform_namespaces):
+                explained += count_restarts_by_restores(ctx, container, since)
         counts.append(count)
         growth.append(ctx.measure_growth(name, count, started=started, explained=explained))
     # Release 0.2 counted each pod's highest count under its UID. That counter is continued for

@@ -199,7 +199,7 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
         moved_logs=moved_logs,
         pinned_server="" if isinstance(pinned, Unknown) else pinned,
         endangered_mounts=mounts,
-        is_restore_open=is_guarded,
+        is_restore_open=is_guarded or ctx.has_open_restore,
         lacks_password_secret=lacks_secret is True,
         other_ends=other_ends,
         host=host,

@@ -36,6 +36,7 @@ def examine_nodes(
     limit: int = MAX_NODES,
     topic: Topic | None = None,
     has_failed: Callable[[Node, NodeState | None], bool] = lambda _node, _state: True,
+    has_open_restore: bool = False,
 ) -> list[Explanation]:
     """Return an explanation for each failed node. It says so if the node was not examined.
 
@@ -47,10 +48,12 @@ def examine_nodes(
         topic: What has failed although RKE2 runs, or None if the node itself has failed.
         has_failed: Returns whether a node in this state needs an explanation. The state is None
             if it is not known.
+        has_open_restore: Whether the log has an open restore, even if no guard can be read.
     """
 
     def collect(node: Node, source: Client) -> Evidence | None:
-        ctx = Context(cluster, PathLookupClient(cluster, source), "", datetime.now(UTC), {})
+        lookup = PathLookupClient(cluster, source)
+        ctx = Context(cluster, lookup, "", datetime.now(UTC), {}, has_open_restore=has_open_restore)
         state = run_query(ctx.client, query_state(ctx, node))
         if not has_failed(node, state):
             return None

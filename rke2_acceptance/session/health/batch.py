@@ -17,6 +17,7 @@ from rke2_acceptance.queries.prefetch import end_speculation, prefetch
 from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.health.waiting import get_wait_budget
+from rke2_acceptance.session.restore.ended import find_open_restore
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -57,10 +58,12 @@ class HealthBatch:
             history=history,
             drill_count=log.health.count_drills(key),
             reboots=list_planned_reboots(log.rolls),
+            restores=list(log.restores.by_id.values()),
             running_drills=self.running_drills,
             roll=self.roll,
             skipped=list_excused_nodes(self.roll, run.cluster.limits, self.answered),
             wait=wait,
+            has_open_restore=bool(log.open_restore),
         )
 
 
@@ -92,6 +95,8 @@ def _send_batch(run: Run) -> HealthBatch:
     run.identify_cluster()
     drills = find_running_drills(run.ledger.folder, run.ledger.run)
     roll = OpenRoll(run.cluster, run.client).find()
+    # If a colleague has ended the log's open restore, this records that before any check reads it.
+    find_open_restore(run)
     run.client.pop_evidence()
     # A bastion may still keep the roll of a cluster that has been rebuilt since.
     is_current = roll is not None and run.identity in {None, roll.identity}

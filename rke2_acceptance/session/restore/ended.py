@@ -17,8 +17,9 @@ def find_open_restore(run: RunState) -> str:
     An end that the servers confirm is logged, so that no later run has to ask again.
     """
     restore_id = run.ledger.read().open_restore
-    if not restore_id:
-        return ""
+    # Only SSH can show that a restore has ended.
+    if not restore_id or run.cluster.is_api_only:
+        return restore_id
     # Hardly any run gets this far, and these modules are slow to import.
     from rke2_acceptance.restore.attempt import Attempt
     from rke2_acceptance.restore.observation import RestoreObserver

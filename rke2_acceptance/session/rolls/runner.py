@@ -404,5 +404,6 @@ def add_health_history(run: Run, roll: Roll, ctx: HealthContext) -> HealthContex
         history=history.get(run.identity, ctx.check),
         drill_count=history.count_drills(ctx.check),
         reboots=list_planned_reboots(log.rolls),
+        restores=list(log.restores.by_id.values()),
         running_drills=find_running_drills(run.ledger.folder, run.ledger.run),
     )

@@ -68,12 +68,19 @@ class Trial:
         try:
             self.host.wait_until_ready()
         except StepError:
+            self.read_secrets()
             # Health reads the host's logs, and names the likely cause.
             self.run_suite("failed-start", "health", f"--ssh={self.host.alias}")
             raise
         self.host.require_own_cluster()
-        token = self.host.run(f"cat {DATA_DIR}/server/token")
-        self.secrets.append(token.strip().rpartition(b":")[2])
+        self.read_secrets()
+
+    def read_secrets(self) -> None:
+        """Fetch what no report may contain. A start that has failed may not have created it."""
+        read = "[ ! -e {0} ] || cat {0}".format
+        token = self.host.run(read(f"{DATA_DIR}/server/token"))
+        keys = _KEY_PATTERN.findall(self.host.run(read(KUBECONFIG)))
+        self.secrets += filter(None, [token.strip().rpartition(b":")[2], *keys])
         (self.private / "token").write_bytes(token)
 
     def write_inventory(self) -> None:
@@ -90,7 +97,6 @@ class Trial:
     def run_read_only_checks(self) -> None:
         """Run health in both ways and verify a snapshot, even if one of the three fails."""
         kubeconfig = self.host.run(f"cat {KUBECONFIG}")
-        self.secrets += _KEY_PATTERN.findall(kubeconfig)
         snapshot = self.take_snapshot("first")
         failures = []
         with self.host.forward_api() as port:
@@ -113,7 +119,10 @@ class Trial:
         """Upgrade the server to the new version, as far as the gates allow."""
         copy = f"--snapshot-copy={self.take_snapshot('pre-upgrade')}"
         outage = "--accept=next.outage: the cluster is a throwaway with one server"
-        self.run_step("upgrade", "before", f"--to={self.new_version}", copy, outage, _TOKEN)
+        self.log("The trial accepts before.known-release, so that it can try the newest release.")
+        unknown = "--accept=before.known-release: the trial is meant to try the newest release"
+        target = f"--to={self.new_version}"
+        self.run_step("upgrade", "before", target, copy, outage, unknown, _TOKEN)
         node = self.host.read_lines(f"{KUBECTL} get nodes -o name")[0].removeprefix("node/")
         self.run_step("upgrade", "next", node)
         # An RPM restarts RKE2 by itself, so the installation is a disruption too.

@@ -11,12 +11,18 @@ from datetime import date, datetime, timedelta
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from functools import partial
+from itertools import chain
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
-from rke2_acceptance.inventory.document import YAML_ERRORS
+from rke2_acceptance.inventory.document import (
+    YAML_ERRORS,
+    InventoryError,
+    decode_text,
+    describe_syntax_error,
+)
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.lab.api.objects import (
     BUILT_IN_KINDS,
@@ -43,6 +49,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
 
 _MAX_FILE_BYTES = 1 << 20
+_MAX_VALUES: Final = 1_000_000
+"""More than a file of the largest size can have without aliases."""
+_CHARACTERS_PER_VALUE: Final = 32
 _TYPE_DESCRIPTIONS = {dict: "a mapping", list: "a list", str: "text", bool: "a boolean"}
 
 _RELATIVE_TIME_PATTERN: Final = re.compile(r"now([+-]\d{1,5})([smhd])")
@@ -147,11 +156,15 @@ class LocatedMapping(dict[str, LocatedValue]):
 def _read_located_yaml(path: Path) -> LocatedValue:
     """Read a YAML file and return its document; raise `ScenarioError` if it is invalid."""
     try:
-        text = _read_regular_file(path)
-        node = yaml.compose(text, Loader=FastSafeLoader)
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise ScenarioError(f"{path}: the scenario cannot be read: {reason}") from None
+        text = decode_text(_read_regular_file(path), str(path))
+        node = _compose(text)
+        if node and _count_values(node, {}) > _MAX_VALUES:
+            problem = f"its aliases (`*name`) expand to more than {_MAX_VALUES:,} values"
+            raise ScenarioError(f"{path}: not a scenario: {problem}; nest fewer of them")
+    except OSError as error:
+        raise ScenarioError(f"{path}: the scenario cannot be read: {error.strerror}") from None
+    except InventoryError as error:
+        raise ScenarioError(str(error)) from None
     except RecursionError:
         raise ScenarioError(f"{path}: not a scenario: it is nested too deeply") from None
     except yaml.reader.ReaderError as error:
@@ -159,16 +172,38 @@ def _read_located_yaml(path: Path) -> LocatedValue:
         problem = f"found the character U+{error.character:04X}, expected printable text"
         raise ScenarioError(f"{path}:{line}: not YAML: {problem}") from None
     except yaml.MarkedYAMLError as error:
-        mark = error.problem_mark or error.context_mark
-        line = mark.line + 1 if mark else 1
-        raise ScenarioError(f"{path}:{line}: not YAML: {error.problem}") from None
+        error_line, problem = describe_syntax_error(error, text)
+        raise ScenarioError(f"{path}:{error_line or 1}: {problem}") from None
     if node is None:
         raise ScenarioError(f"{path}:1: the scenario is empty")
     return LocatedValue(path, node, "")
 
 
-def _read_regular_file(path: Path) -> str:
-    """Return the text of a regular file. Devices and pipes are rejected because they can block."""
+def _compose(text: str) -> yaml.Node | None:
+    """Return the root of the document. PyYAML's own parser words an error better than libyaml."""
+    node: yaml.Node | None
+    try:
+        node = yaml.compose(text, Loader=FastSafeLoader)
+    except yaml.MarkedYAMLError:
+        node = yaml.compose(text, Loader=yaml.SafeLoader)
+    return node
+
+
+def _count_values(node: yaml.Node, counts: dict[yaml.Node, int]) -> int:
+    """Return the size of a value with its aliases written out. Long text counts as several."""
+    if isinstance(node, yaml.ScalarNode):
+        return 1 + len(node.value) // _CHARACTERS_PER_VALUE
+    if node not in counts:
+        # A value that contains itself is refused when it is constructed.
+        counts[node] = 1
+        is_mapping = isinstance(node, yaml.MappingNode)
+        children = chain.from_iterable(node.value) if is_mapping else node.value
+        counts[node] += sum(_count_values(child, counts) for child in children)
+    return counts[node]
+
+
+def _read_regular_file(path: Path) -> bytes:
+    """Return a regular file's content. Devices and pipes are rejected because they can block."""
     handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(handle, "rb") as file:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
@@ -178,7 +213,7 @@ def _read_regular_file(path: Path) -> str:
         raise ScenarioError(
             f"{path}: not a scenario: it is larger than {_MAX_FILE_BYTES >> 20} MiB"
         )
-    return data.decode("utf-8")
+    return data
 
 
 def _suggest_key(name: str, allowed_keys: Collection[str]) -> str:

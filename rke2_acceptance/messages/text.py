@@ -141,3 +141,11 @@ def find_similar(word: str, choices: Iterable[str], cutoff: float = 0.6) -> str 
     by_lowercase = {choice.lower(): choice for choice in choices}
     matches = get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), by_lowercase, 1, cutoff)
     return by_lowercase[matches[0]] if matches else None
+
+
+def elide_middle(text: str, limit: int) -> str:
+    """Return at most `limit` characters, from the text's beginning and from its end."""
+    if len(text) <= limit:
+        return text
+    head = limit * 2 // 5
+    return f"{text[:head]}…{text[head + 1 - limit :]}"

@@ -29,6 +29,7 @@ _SECRET_VARIABLE_ENDING: Final = re.compile(r"(?:(?i:[_-](?:key|pat)|sshpass)|[a
 
 _NEXT_URL: Final = re.compile(r"[,\s](?=[a-z]{1,16}://)")
 _SCHEME: Final = re.compile(r"[^:]*+://")
+_HOST: Final = r"(?:[\w.-]++|\[[0-9A-Fa-f:.]++\])"
 _PASSWORD_PARAMETER: Final = re.compile(r"(?i)(?:password|pwd)=('[^']++|[^&\s]++)")
 
 _listeners: set[Callable[[str], object]] = set()
@@ -87,6 +88,32 @@ def register_logins(value: str) -> None:
     """Have the passwords in a setting or a variable redacted, if it has URLs or a DSN."""
     for user, password in find_logins(value):
         register_password(password, user)
+
+
+def split_proxy(value: str) -> tuple[str, str]:
+    """Return a proxy's scheme, host and port, and the rest, which may be a login.
+
+    The address is empty unless the value is a URL. Sellers of proxies also write
+    `host:port:user:password`, which neither RKE2 nor curl accepts.
+    """
+    scheme = match[0] if (match := re.match(r"\w+://", value)) else ""
+    rest = value.removeprefix(scheme).strip()
+    if url := re.fullmatch(rf"(?s)(?:(.*)@)?({_HOST}(?::\d{{1,5}})?)/?", rest):
+        return scheme + url[2], url[1] or ""
+    return "", re.sub(rf"\A{_HOST}:\d{{1,5}}[:@]|[:@]{_HOST}:\d{{1,5}}/?\Z", "", rest, count=1)
+
+
+def find_proxy_logins(value: str) -> Iterator[tuple[str, str]]:
+    """Yield each user and password that the value of a proxy variable may have."""
+    yield from find_logins(value)
+    user, _, password = split_proxy(value)[1].partition(":")
+    if password:
+        yield user, password
+
+
+def is_proxy_variable(name: str) -> bool:
+    """Return whether a variable names a proxy, and not the hosts that are exempt from one."""
+    return name.lower().endswith("_proxy") and not name.lower().endswith("no_proxy")
 
 
 def find_logins(value: str) -> Iterator[tuple[str, str]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction import environment_secrets
+from rke2_acceptance.messages.text import sanitize
 from rke2_acceptance.session.arguments import invocation, validation
 from rke2_acceptance.session.health.selection import is_health_only
 from rke2_acceptance.session.order import adopting
@@ -80,11 +82,15 @@ def _load_settings(config: pytest.Config) -> Settings | None:
 
     with convert_to_usage_error(InventoryError):
         settings = load_settings(Path(path))
-    if settings is None and not option.lab:
+    keys = "may have only `name`, `versions`, `images`, `health` and `limits`"
+    if settings is None and option.lab:
+        advice = f"A file of settings {keys}. To simulate a cluster, use --lab-inventory."
+        sys.stderr.write(f"warning: --lab ignores {sanitize(path, 200)}. {advice}\n")
+    elif settings is None:
         if option.ssh:
             raise pytest.UsageError(
                 "--ssh and --inventory both name a cluster: choose one. With --ssh, an inventory "
-                "may have only `name`, `versions`, `images`, `health` and `limits`."
+                f"{keys}."
             )
         if option.forget:
             raise pytest.UsageError("--forget is for discovered nodes: edit the inventory instead")

@@ -54,6 +54,16 @@ class TransportError(InconclusiveError):
         return type(self)(self.finding)
 
 
+class CommandTimeoutError(TransportError):
+    """A command timed out on a host that still responds.
+
+    Attributes:
+        output: What had arrived on stdout and on stderr. It may have secrets.
+    """
+
+    output = (b"", b"")
+
+
 class ConnectFailedError(TransportError):
     """The connection was refused, reset or timed out before the key exchange ended.
 

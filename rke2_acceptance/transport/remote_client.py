@@ -12,6 +12,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.messages.text import format_first_names
 from rke2_acceptance.queries.preamble import BUNDLED_COMMAND_SUFFIX, EXIT_STATUS_MARKER
 from rke2_acceptance.queries.requests import (
@@ -34,7 +35,9 @@ from rke2_acceptance.transport.adaptation import adapt_request
 from rke2_acceptance.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
+    CommandTimeoutError,
     TransportError,
+    build_command_error,
     build_error_finding,
     do_nothing,
 )
@@ -52,6 +55,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 _EXIT_STATUS_PATTERN: Final = re.compile(EXIT_STATUS_MARKER.encode() + rb"(\d{1,3})\n")
+
+_TIMED_OUT: Final = -1
+"""The exit status of a bundle that has only the output from before its timeout."""
 
 _MAX_THREADS = 48
 """The most requests in progress at once. A timeout starts when its request does."""
@@ -80,8 +86,8 @@ def _bundle_commands(requests: Sequence[HostCommand]) -> HostCommand:
 def _split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dict[Request, Result]:
     """Return the result of each request in a bundle.
 
-    If the outputs cannot be separated, return nothing, so that each request is sent again on its
-    own.
+    A request without a result is sent again on its own. That applies to all of them if the outputs
+    cannot be separated, and to those after a command that has timed out.
     """
     if isinstance(result, NoResponse):
         return {request: replace(result, request=request) for request in requests}
@@ -90,14 +96,25 @@ def _split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dic
         _EXIT_STATUS_PATTERN.split(result.stdout),
         _EXIT_STATUS_PATTERN.split(result.stderr),
     )
-    if result.cut or {len(stdout_parts), len(stderr_parts)} != {2 * len(requests) + 1}:
+    counts = {len(stdout_parts) // 2, len(stderr_parts) // 2}
+    is_incomplete = result.rc == _TIMED_OUT and max(counts) <= len(requests)
+    if result.cut or not (is_incomplete or counts == {len(requests)}):
         return {}
-    return {
+    finished = requests[: min(counts)]
+    results: dict[Request, Result] = {
         request: replace(result, request=request, rc=int(rc), stdout=stdout, stderr=stderr)
         for request, stdout, rc, stderr in zip(
-            requests, stdout_parts[::2], stdout_parts[1::2], stderr_parts[::2], strict=False
+            finished, stdout_parts[::2], stdout_parts[1::2], stderr_parts[::2], strict=False
         )
     }
+    for slow in requests[len(finished) :][:1]:
+        assert isinstance(result.request, HostCommand)
+        problem = f"timed out after {format_timeout(result.request.limit)}"
+        reason = build_command_error(slow, problem).finding
+        # A host on which nothing finishes would make each of the other commands wait again.
+        for request in [slow] if finished else requests:
+            results[request] = NoResponse(request, reason, result.at, result.seconds)
+    return results
 
 
 class RemoteClient:
@@ -211,7 +228,8 @@ class RemoteClient:
         self._cache.update(self._send_in_parallel([*unbundled, *bundles], show_progress=True))
         for bundle, parts in bundles.items():
             results = _split_bundle_result(self._cache.pop(bundle), [adapted[p] for p in parts])
-            self._cache |= {part: results[adapted[part]] for part in parts if results}
+            answered = (part for part in parts if adapted[part] in results)
+            self._cache |= {part: results[adapted[part]] for part in answered}
 
     def extend(self, cluster: Cluster) -> None:
         """Switch to a fuller description of the same cluster, as discovery learns more.
@@ -438,6 +456,12 @@ class RemoteClient:
                 return self._probe_tcp(request, stopwatch)
             return self._kube.send(request, interruptions)
         except TransportError as error:
+            if (
+                isinstance(error, CommandTimeoutError)
+                and isinstance(request, HostCommand)
+                and request.command.endswith(BUNDLED_COMMAND_SUFFIX)
+            ):
+                return CommandResult(request, _TIMED_OUT, *error.output, *stopwatch.read())
             return NoResponse(
                 request, build_error_finding(error, _get_destination(request)), *stopwatch.read()
             )

@@ -18,6 +18,12 @@ from rke2_acceptance.inventory.cluster import (
 from rke2_acceptance.inventory.loader import load_inventory
 
 
+@pytest.mark.parametrize(("text", "expected"), [("FALSE", False), ("True", True)])
+def test_a_boolean_may_have_capitals(good, write, text, expected):
+    cluster = load_inventory(write(good.replace("rehearsal: true", f"rehearsal: {text}")))
+    assert cluster.rehearsal is expected
+
+
 def test_values_have_their_types(good, write):
     cluster = load_inventory(write(good))
     assert cluster.rehearsal is True

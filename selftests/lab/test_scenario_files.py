@@ -43,6 +43,13 @@ def write_scenario(tmp_path, text):
     return path
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_file_that_was_saved_on_windows_reads_like_any_other(tmp_path, encoding):
+    path = tmp_path / "scenario.yaml"
+    path.write_text(EVERYTHING, encoding=encoding, newline="\r\n")
+    assert load_scenario(path).expect == {"B.3": "FAIL", "C.3[rke-cp02]": "FAIL"}
+
+
 def test_every_key_of_the_format_is_loaded(tmp_path):
     loaded = load_scenario(write_scenario(tmp_path, EVERYTHING))
     assert loaded.name == "two nodes hold the VIP"
@@ -103,7 +110,8 @@ objects:
         ("phase: c\n", 1, "`name` is missing"),
         ("name: x\nfalts: []\n", 2, "unknown key `falts`, did you mean `faults`?"),
         ("name: x\nname: y\n", 2, "`name` appears twice"),
-        ("name: [x\n", 2, "not YAML"),
+        ("name: [x\n", 2, "is not valid YAML"),
+        ("name: x\nobjects:\n\t- {}\n", 3, "found a tab, expected spaces"),
         ("name: grüße\nphase: \x1b[0m\n", 2, "not YAML: found the character U+001B"),
         ("name: !vault x\n", 1, "name: cannot be read: could not determine a constructor"),
         ("name: &self [*self]\n", 1, "name: cannot be read: found unconstructable recursive"),
@@ -144,8 +152,9 @@ def test_errors_name_the_file_and_line(tmp_path, text, line, message):
         ("{}/pipe", "it is not a regular file"),
         ("{}", "cannot be read: Is a directory"),
         ("{}/large.yaml", "it is larger than 1 MiB"),
-        ("{}/deep.yaml", "not YAML: "),
-        ("{}/latin-1.yaml", "it is not UTF-8"),
+        ("{}/deep.yaml", "it is nested too deeply"),
+        ("{}/latin-1.yaml", "expected UTF-8 text"),
+        ("{}/aliases.yaml", "its aliases .* expand to more than 1,000,000 values"),
     ],
 )
 def test_unusable_files_are_rejected_without_blocking(tmp_path, path, message):
@@ -153,6 +162,8 @@ def test_unusable_files_are_rejected_without_blocking(tmp_path, path, message):
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "large.yaml").write_bytes(b"#" * ((1 << 20) + 1))
     (tmp_path / "deep.yaml").write_text("[" * 500_000)
+    levels = (f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 10}]\n" for n in range(20))
+    (tmp_path / "aliases.yaml").write_text("a0: &a0 x\n" + "".join(levels))
     (tmp_path / "latin-1.yaml").write_bytes(b"name: gr\xfc\xdf\n")
     with pytest.raises(ScenarioError, match=message) as caught:
         load_scenario(Path(path.format(tmp_path)))

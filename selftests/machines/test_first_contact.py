@@ -233,6 +233,25 @@ def test_health_explains_a_cluster_that_does_not_start(world, monkeypatch):
     assert "health --ssh=throwaway" in world.commands[-1]
 
 
+@pytest.mark.parametrize("secret", [TOKEN, KEY])
+def test_the_reports_of_a_failed_start_are_searched_for_secrets(world, secret, monkeypatch):
+    def run(argv, **options):
+        (world.reports / "report.html").write_text(secret)
+        return world(argv, **options)
+
+    monkeypatch.setattr(subprocess, "run", run)
+    monkeypatch.setattr(host, "_START_TIMEOUT_SECONDS", -1)
+    world.replies["is-active"] = None
+    assert world.run_script() == cli.EXIT_FAILED
+    assert [path.name for path in world.reports.iterdir()] == ["transcript.txt"]
+
+
+def test_the_trial_accepts_a_release_that_the_suite_does_not_know(world, capsys):
+    assert world.run_script() == 0
+    assert world.has_run("--accept=before.known-release: ")
+    assert "The trial accepts before.known-release" in capsys.readouterr().out
+
+
 @pytest.mark.parametrize("awaited", ["--namespace=kube-system daemonsets", "pod/etcd-"])
 def test_health_does_not_run_before_the_system_pods_are_ready(world, monkeypatch, awaited):
     monkeypatch.setattr(host, "_START_TIMEOUT_SECONDS", -1)

@@ -8,11 +8,14 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.setting_keys import is_credential
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.secrets import (
+    find_proxy_logins,
+    is_proxy_variable,
     register_logins,
     register_password,
     register_secret,
@@ -22,8 +25,6 @@ from rke2_acceptance.queries.secrets import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.components.nodes.private_files import PrivateFile
-
 REGISTRIES_PATH: Final = f"{RKE2_CONFIG}/registries.yaml"
 _KEY_AND_VALUE: Final = re.compile(r"""[\s"'-]*+([\w-]++)["']?[ \t]*+[:=](?!//)(.*)""")
 
@@ -31,7 +32,10 @@ _KEY_AND_VALUE: Final = re.compile(r"""[\s"'-]*+([\w-]++)["']?[ \t]*+[:=](?!//)(
 def register_variable_passwords(variables: Mapping[str, str]) -> None:
     """Register the passwords in the URLs among a unit's variables, such as `HTTPS_PROXY`."""
     for name, value in variables.items():
-        if "://" in value or name.lower().endswith(("_proxy", "_endpoint")):
+        if is_proxy_variable(name):
+            for user, password in find_proxy_logins(value):
+                register_password(password, user)
+        elif "://" in value or name.lower().endswith("_endpoint"):
             register_logins(value)
 
 
@@ -69,7 +73,9 @@ def register_passwords_by_line(file: PrivateFile) -> None:
         key = entry[1] if entry else ""
         value = (entry[2] if entry else line).strip(" \t\"'")
         register_logins(value)
-        if key == "username":
+        if key.lower() == "authorization":
+            _register_basic_login(value.strip("[]\"' ").rpartition(" ")[2])
+        elif key == "username":
             user = value
         elif key == "auth":
             _register_basic_login(value)
@@ -77,6 +83,16 @@ def register_passwords_by_line(file: PrivateFile) -> None:
             register_secret(value.removeprefix("*"))
         elif is_credential(key) and key != "datastore-endpoint":
             register_password(value, user)
+
+
+@without_traceback
+def register_template_passwords(file: PrivateFile) -> None:
+    """Register the credentials that are written out in a template of containerd's configuration."""
+    # The lines that RKE2 fills in have only the names of its variables.
+    lines = [line for line in file.data.splitlines() if b"{{" not in line]
+    # An inline table has several settings in one line.
+    lines += [part for line in lines if b"{" in line for part in re.split(rb"[{},]", line)]
+    register_passwords_by_line(PrivateFile(file.path, b"\n".join(lines)))
 
 
 def _register_basic_login(encoded: str) -> None:

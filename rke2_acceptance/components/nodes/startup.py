@@ -47,7 +47,7 @@ from rke2_acceptance.queries.host.files import parse_path_list
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import ParseError, excerpt, require_success
-from rke2_acceptance.queries.secrets import without_traceback
+from rke2_acceptance.queries.secrets import is_proxy_variable, split_proxy, without_traceback
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -230,10 +230,15 @@ def parse_unit_settings(service: Service, environment: Iterable[PrivateFile]) ->
 def _select_proxies(variables: Mapping[str, str]) -> dict[str, str]:
     """Return the proxy variables by their names in upper case, which is the spelling that wins."""
     return {
-        name.upper(): re.sub(r"(?s)^(\w+://)?.*@", r"\1", value)
+        name.upper(): _describe_proxy(value) if is_proxy_variable(name) else value
         for name, value in sorted(variables.items(), reverse=True)
         if value and re.fullmatch("(CONTAINERD_)?(HTTPS?|NO)_PROXY", name.upper())
     }
+
+
+def _describe_proxy(value: str) -> str:
+    """Return only what was parsed, because any other part of the value may be a password."""
+    return split_proxy(value)[0] or "(not a URL such as http://HOST:PORT)"
 
 
 def parse_settings(node: Node, unit: UnitSettings, files: Iterable[PrivateFile]) -> StartupSettings:

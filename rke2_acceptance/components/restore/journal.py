@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.messages.text import format_times
 from rke2_acceptance.queries.findings import Diagnose, Finding, combine_findings
+from rke2_acceptance.queries.known_causes import load_known_lines, normalize_line
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.queries.results import Unknown, excerpt
 
@@ -238,10 +239,12 @@ def _check_errors_stopped(
 
     Errors that differ only in numbers and IDs count as one kind. `failed to start` is an error at
     any level, because the logs may be read before the time that it is allowed has passed.
+    Lines that a healthy server logs too, such as an HTTP 502 for a pod's webhook, do not count.
     """
     kinds: dict[tuple[str, str], list[tuple[float, str]]] = {}
     for source, entry, line in lines:
-        if line.is_error or _START_FAILURE.search(line.text):
+        is_error = line.is_error or _START_FAILURE.search(line.text)
+        if is_error and not load_known_lines().harmless.matches(normalize_line(line.text)):
             kind = source, _NUMBERS_AND_IDS.sub("#", line.text)[:_ERROR_KEY_LENGTH]
             kinds.setdefault(kind, []).append((entry.timestamp, line.text))
     for (source, _), errors in kinds.items():

@@ -10,8 +10,14 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.known_causes import KnownCause, Log, list_causes, load_known_lines
+from rke2_acceptance.messages.text import elide_middle, sanitize
+from rke2_acceptance.queries.known_causes import (
+    KnownCause,
+    Log,
+    list_causes,
+    load_known_lines,
+    normalize_line,
+)
 from rke2_acceptance.queries.log_lines import LogLevel, LogLine, parse_log_line
 from rke2_acceptance.queries.secrets import without_traceback
 
@@ -22,7 +28,6 @@ if TYPE_CHECKING:
 
 MAX_QUOTE_LENGTH: Final = 480
 _MAX_QUOTES: Final = 3
-_MAX_MATCHED_LENGTH: Final = 2000
 _RECENT_SECONDS: Final = 600
 """A problem that lasts is logged again within this time, which is twice the longest back-off."""
 _END_SECONDS: Final = 120
@@ -210,7 +215,7 @@ def parse_lines(log: Log, entries: Sequence[LogEntry]) -> list[Line]:
 
 def build_line(log: Log, parsed: LogLine, lines_from_end: int, at: float = 0.0) -> Line:
     """Return a parsed line in the form in which patterns can be matched against it."""
-    key = _elide(parsed.text, _MAX_MATCHED_LENGTH).lower().replace("\\", "").replace("\n", " ")
+    key = normalize_line(parsed.text)
     level = LogLevel.FATAL if key.startswith(_SHUTDOWN_PREFIX) else parsed.level
     return Line(log, at, level, lines_from_end, parsed.text, key)
 
@@ -484,13 +489,5 @@ def _format_quote(text: str) -> str:
     # A secret may be recognizable only with its escapes, or only without them.
     redacted = redact(_ESCAPED_QUOTE.sub('"', redact(text)))
     compact = _IDENTIFIER.sub("…", " ".join(redacted.split()))
-    printable = sanitize(_elide(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
-    return _elide(printable, MAX_QUOTE_LENGTH)
-
-
-def _elide(text: str, limit: int) -> str:
-    """Return at most `limit` characters, from the text's beginning and from its end."""
-    if len(text) <= limit:
-        return text
-    head = limit * 2 // 5
-    return f"{text[:head]}…{text[head + 1 - limit :]}"
+    printable = sanitize(elide_middle(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
+    return elide_middle(printable, MAX_QUOTE_LENGTH)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.lab.api import protocol, server
 from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.protocol import (
+    PLAIN_TEXT_CONTENT_TYPE,
     ApiResponse,
     RequestTarget,
     StatusError,
@@ -195,7 +196,7 @@ class ApiTlsServer:
         reply = next((reply for reply in world.replies if reply.matches_request(line)), None)
         if reply and not response:
             await reply.consume_and_wait()
-            response = ApiResponse(reply.status, reply.stdout.decode())
+            response = _build_canned_response(reply.status, reply.stdout.decode())
         is_exec = (
             not response
             and target
@@ -296,6 +297,13 @@ def _get_client_identity(request: web.BaseRequest) -> ClientIdentity | None:
     connection = transport.get_extra_info("ssl_object") if transport else None
     der = connection.getpeercert(binary_form=True) if connection else None
     return parse_client_identity(ssl.DER_cert_to_PEM_cert(der).encode()) if der else None
+
+
+def _build_canned_response(status: int, body: str) -> ApiResponse:
+    """Return a scenario's reply, which is plain text unless it starts like JSON."""
+    if body.lstrip().startswith(("{", "[")):
+        return ApiResponse(status, body)
+    return ApiResponse(status, body, PLAIN_TEXT_CONTENT_TYPE)
 
 
 def _find_injected_response(

@@ -20,9 +20,11 @@ import msgspec
 import yaml
 
 from rke2_acceptance.findings.repairs import Effect, Precondition
+from rke2_acceptance.messages.text import elide_middle
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.workstation.yaml_loader import FastSafeLoader
 
+_MAX_MATCHED_LENGTH: Final = 2000
 _SUBJECTS: Final = (
     "host",
     "host_rules",
@@ -195,6 +197,11 @@ def load_known_lines() -> KnownLines:
             causes[name] = entry | {"name": name, "logs": logs}
     document = _read_file("line_patterns") | {"causes": causes}
     return msgspec.convert(document, KnownLines, dec_hook=lambda _, value: Patterns(value))
+
+
+def normalize_line(text: str) -> str:
+    """Return a log line's text in the form in which the patterns are searched for in it."""
+    return elide_middle(text, _MAX_MATCHED_LENGTH).lower().replace("\\", "").replace("\n", " ")
 
 
 def get_cause(name: str) -> KnownCause:

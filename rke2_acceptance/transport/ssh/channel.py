@@ -22,6 +22,7 @@ from rke2_acceptance.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARK
 from rke2_acceptance.queries.requests import CommandResult
 from rke2_acceptance.transport.deadline import WAIT_SLICE_SECONDS, Stopwatch
 from rke2_acceptance.transport.errors import (
+    CommandTimeoutError,
     ConnectionLostError,
     TransportError,
     build_command_error,
@@ -385,15 +386,14 @@ class CommandExecution:
                 progress = (
                     f"{self._received_bytes} bytes of output so far" if self._received_bytes else ""
                 )
-                timeout_error = build_command_error(
-                    self.request, f"timed out after {format_timeout(deadline.timeout)}", progress
-                )
+                problem = f"timed out after {format_timeout(deadline.timeout)}"
+                finding = build_command_error(self.request, problem, progress).finding
                 # A slow command on a responsive host must not be reported as an unreachable host.
-                raise (
-                    TransportError(connection.build_unreachable_finding(timeout_error.finding))
-                    if connection.is_unresponsive
-                    else timeout_error
-                )
+                if connection.is_unresponsive:
+                    raise TransportError(connection.build_unreachable_finding(finding))
+                timeout_error = CommandTimeoutError(finding)
+                timeout_error.output = (bytes(self._stdout), bytes(self._stderr))
+                raise timeout_error
             session.activity.wait(min(WAIT_SLICE_SECONDS, deadline.remaining))
 
     def _drain(self) -> None:

@@ -79,7 +79,7 @@ def test_lines_below_error_level_pass(line):
 
 TRANSIENT_ERRORS = [
     logged("error", "Failed to check local etcd status for learner management: context deadline"),
-    logged("error", "Sending HTTP/2.0 503 response to 127.0.0.1:47170: starting"),
+    logged("error", "Failed to connect to proxy. Empty dialer response"),
     'E1130 13:27:17.039634 5233 options.go:205] "manifest file is empty"',
     '{"level":"error","caller":"a.go:1","msg":"request sent was ignored"}',
     'E1130 13:16:57.787848 1 finisher.go:175] "Unhandled Error" err="panicked: false, err: x"',
@@ -103,6 +103,18 @@ def test_recent_error_is_inconclusive_and_counted(line, times):
     assert text.startswith("rke-cp02: rke2-server still logs an error, ")
     assert ("once" if times == 1 else "3 times") in text
     assert "s before the journal was read" in text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Sending HTTP/1.1 502 response to 127.0.0.1:40112: dial tcp: i/o timeout",
+        "Sending HTTP/2.0 503 response to 127.0.0.1:47170: starting",
+    ],
+)
+def test_a_recent_error_that_a_healthy_server_logs_too_passes(text):
+    line = logged("error", text)
+    assert check_entries(entry(line, 599)) == ()
 
 
 def test_errors_that_differ_only_in_numbers_are_one_kind():

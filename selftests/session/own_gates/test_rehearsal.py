@@ -174,6 +174,10 @@ GATES = '''
     def test_missing(kube):
         client.CustomObjectsApi(kube).list_cluster_custom_object("a.io", "v1", "things")
 
+    @gate("own.text")
+    def test_text(kube):
+        assert client.CoreV1Api(kube).read_namespaced_pod_log("web", "shop") == "ok"
+
     @gate("own.helper")
     def test_helper():
         """The limit is 256."""
@@ -191,15 +195,26 @@ def test_a_rehearsal_is_unknown_wherever_the_lab_lacks_something(repository):
     repository.write(GATES.format(server=server))
     repository.write("def require(limit): assert limit == 256", "limits.py")
     repository.write("import limits", "conftest.py")
-    scenario = "name: a\nreplies: [{request: /things, status: 404, body: 404 page not found}]"
+    scenario = "name: a\nreplies: [{request: /things, status: 404, body: 404 page not found},"
+    scenario += " {request: /pods/web/log, body: ok}]"
     (repository.path / "scenario.yaml").write_text(scenario)
     options = ("-m", "gate_own", "--authorize=lead", "--scenario=scenario.yaml")
     output = repository.run("runbook", *options, status=1)
     verdicts = repository.verdicts
     assert verdicts.pop("own.helper") == "FAIL"
+    assert verdicts.pop("own.text") == "PASS"
     assert verdicts.pop(f"own.absent[{server}]") == "PASS"
     assert "own.absent: the lab answered that this is absent: command docker" in output
     assert list(verdicts.values()) == ["UNKNOWN"] * 8
     assert "limit is 384, expected 256 claim The limit is 256." in output
     assert """- {host: '*', command: '^ceph osd set noout$', stdout: "", rc: 0}""" in output
     assert "404: it does not serve /apis/a.io/v1/things" in str(repository.lines)
+
+
+@pytest.mark.thorough
+def test_the_lab_says_that_it_ignores_a_file_that_has_more_than_settings(repository):
+    (repository.path / "settings.yaml").write_text("ssh: {user: ubuntu}")
+    output = repository.run(
+        "health", "H11", "--ssh=server-1", "--inventory=settings.yaml", is_command=True
+    )
+    assert "warning: --lab ignores settings.yaml" in output

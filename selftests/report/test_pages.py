@@ -14,7 +14,7 @@ from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.messages.text import format_duration
 from rke2_acceptance.report import run_summary
-from rke2_acceptance.report.pages import render
+from rke2_acceptance.report.pages import evidence, render
 from rke2_acceptance.report.pages.evidence import compute_stream_limit
 from rke2_acceptance.report.pages.templating import compute_csp_hash, read_asset, render_run_page
 
@@ -87,7 +87,7 @@ def test_failed_gate_shows_its_stop_and_its_evidence(ledger, make_record, *, run
 
     structure = Structure(render_page(ledger, run=run))
 
-    for part in ("STOP. two members", "STOP", "the runbook's STOP"):
+    for part in ("STOP at C.1.", "two members", "the runbook's STOP"):
         assert part in structure.text
     for part in ("$ ip addr", "rc 1", "the stdout", "the stderr", "Validation gate C", "500 ms"):
         assert part in structure.text
@@ -105,6 +105,44 @@ def test_a_long_finding_is_on_its_card_and_the_title_names_its_gate(ledger, make
 
     assert header.partition("<h1>")[2].split()[:3] == ["STOP", "at", "C.1."]
     assert finding in body.partition("</h2>")[0]
+
+
+@pytest.mark.parametrize("run", [True, False])
+@pytest.mark.parametrize("mode", ["lab", "real"])
+def test_only_a_rehearsal_has_a_banner_and_says_so_in_its_title(ledger, make_record, mode, *, run):
+    start(ledger, mode=mode)
+    write(ledger, make_record("C.1", Verdict.PASS))
+
+    page = render_page(ledger, run=run)
+
+    assert ('<p class="rehearsal"' in page) is (mode == "lab")
+    assert ("<title>Rehearsal: " in page) is (mode == "lab")
+
+
+def test_the_title_names_every_failed_gate_and_leaves_the_findings_to_the_cards(
+    ledger, make_record
+):
+    start(ledger)
+    write(ledger, make_record("C.1", Verdict.FAIL, summary="two members"))
+    write(ledger, make_record("C.4", Verdict.FAIL, summary="a node is missing"))
+
+    title = render_page(ledger, run=True).partition("<h1>")[2].partition("</h1>")[0]
+
+    assert "STOP at C.1 and C.4." in title
+    assert "two members" not in title
+
+
+@pytest.mark.parametrize("padding", range(8))
+def test_json_is_cut_between_its_fields(padding):
+    fields = ",".join(['"interface":"ethernet"'] * 20)
+    text = f'{fields},"a":"{"x" * padding}10.0.0.1{"x" * padding}",{fields}'
+
+    before, _, after = evidence.find_cited_line({"stdout": text}, ["10.0.0.1"])
+    ((_, stream, _),) = evidence.list_streams({"stdout": text}, 300 + padding)
+
+    assert before.startswith('… "interface"')
+    assert after.endswith(", …")
+    assert stream.partition("\n")[0].endswith(",")
 
 
 def test_a_gate_counts_once_with_the_verdict_of_its_worst_node(make_record):

@@ -155,8 +155,15 @@ def test_the_header_names_the_run(report):
     assert start["report"] == report.path.name
     for value in (start["operator"], start["run"], start["inventory"], "rehearsal in the lab"):
         assert html.escape(value) in report.page
-    assert "UNKNOWN. " in report.page
+    assert "UNKNOWN at " in report.page
+    assert '<title id="head-title">Rehearsal: ' in report.page
+    assert report.page.count('<p class="rehearsal"') == 1
     assert "<b>Definition of Done</b>: 0 of 16 rows met" in html.unescape(report.page)
+
+
+def test_the_filters_are_named_after_verdicts_and_count_nothing(report):
+    assert '<span class="failed">UNKNOWN</span>' in report.page
+    assert not re.search(r"\d (Failed|Passed|Skipped)", report.page)
 
 
 def test_the_report_is_private_and_anchors_the_log(report):

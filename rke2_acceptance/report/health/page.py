@@ -42,6 +42,7 @@ def render_health_page(
     template = templating.get_jinja_environment().get_template("health.html")
     return template.render(
         run=next((logged for logged in history.group_by_run(log.lines) if logged.id == run), None),
+        log=log,
         overview=overview,
         unreached=unreached,
         records=records,

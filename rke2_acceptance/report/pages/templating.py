@@ -120,6 +120,12 @@ def format_inline_code(text: object) -> str:
     return do_mark_safe(re.sub(code, r"<code>\1</code>", str(escaped)))
 
 
+def break_at_commas(text: str) -> str:
+    """Return escaped HTML that can wrap after each comma, because compact JSON has no spaces."""
+    escaped = str(do_forceescape(escape_invisible(text)))
+    return do_mark_safe(re.sub(r",(?! )", ",<wbr>", escaped))
+
+
 def format_paragraphs(lines: Iterable[str]) -> str:
     """Return each line as a short, escaped paragraph."""
     texts = (format_inline_code(shorten(line, _MAX_PARAGRAPH_LENGTH)) for line in lines)
@@ -176,6 +182,7 @@ def get_jinja_environment() -> jinja2.Environment:
     ):
         environment.globals[helper.__name__.rpartition(".")[2]] = helper
     environment.filters["inline_code"] = format_inline_code
+    environment.filters["break_at_commas"] = break_at_commas
     environment.globals |= {
         "FAILING_VERDICTS": FAILING_VERDICTS,
         "COMMAND": COMMAND,

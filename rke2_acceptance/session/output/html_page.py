@@ -54,7 +54,8 @@ class ReportPagePlugin:
     @pytest.hookimpl(optionalhook=True, wrapper=True)
     def pytest_html_report_title(self, report: Any) -> Generator[None, object, object]:
         """Name the cluster and the selection, unless another plugin sets a title."""
-        report.title = f"{self._config.stash[CLUSTER].name}: {self._path.stem}"
+        prefix = "Rehearsal: " if self._config.stash[CLUSTER].rehearsal else ""
+        report.title = f"{prefix}{self._config.stash[CLUSTER].name}: {self._path.stem}"
         self._report_data = report.data
         if report.data["renderCollapsed"] == ["passed"]:
             # A gate that did not run has no evidence, and its row already gives the reason.
@@ -95,7 +96,7 @@ class ReportPagePlugin:
                 self._config.option.htmlpath = str(path)
                 return
         if self._is_gate_run(run):
-            page = templating.insert_head_tags(page, run.ledger.head)
+            page = templating.insert_head_tags(self._rows.rename_filters(page), run.ledger.head)
         else:
             page = self._render_from_log(run, _PYTEST_HTML_DATA.findall(page))
         if self._path.parent.resolve() == run.ledger.folder.resolve():
@@ -139,6 +140,7 @@ class ReportPagePlugin:
         log_directory = os.path.relpath(run.ledger.folder, self._path.parent)
         return {
             "run": run.ledger.run,
+            "mode": run.mode,
             "log": summary.log,
             "records": summary.records,
             "cards": summary.cards,

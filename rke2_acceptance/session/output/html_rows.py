@@ -6,6 +6,7 @@ gets exactly one row, which belongs to the first stage that went wrong.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
 
 _NO_LOG_OUTPUT: Final = ["No log output captured."]
+_RESULT_CELL: Final = re.compile(r'<td class="col-result">(\w+)</td>')
+_FILTER_LABEL: Final = re.compile(r'(data-test-result="(\w+)"[^<>]*>\s*<span class="\2">)\d+ [^<]*')
 # Programs read these cells, hidden ones too. The sortable ones become keys of the row's data.
 _HEADER: Final = (
     '<th class="sortable" data-column-type="testId">Gate</th>',
@@ -75,6 +78,7 @@ class ResultRowsPlugin:
         self._reports_by_test: dict[str, list[pytest.TestReport]] = {}
         self._rows_by_report_id: dict[int, _Row] = {}
         self._evidence_extras: dict[str, dict[str, str | None]] = {}
+        self._verdicts_by_result: dict[str, set[str]] = {}
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -103,6 +107,18 @@ class ResultRowsPlugin:
         if key in self._evidence_extras:
             self._evidence_extras[key]["content"] = markup
 
+    def rename_filters(self, page: str) -> str:
+        """Return the page with each of pytest-html's filters named after the verdicts it selects.
+
+        Its own labels count rows instead of gates, and call a BLOCKED gate skipped.
+        """
+
+        def rename(match: re.Match[str]) -> str:
+            verdicts = sorted(self._verdicts_by_result.get(match[2], [match[2]]))
+            return match[1] + escape_html(", ".join(verdicts))
+
+        return _FILTER_LABEL.sub(rename, page)
+
     @pytest.hookimpl(optionalhook=True, wrapper=True)
     def pytest_html_results_table_header(self, cells: list[str]) -> Generator[None, object, object]:
         """Define the columns."""
@@ -117,6 +133,8 @@ class ResultRowsPlugin:
         row = self._rows_by_report_id.get(id(report))
         result_cell, *_, links_cell = cells
         cells[:] = _format_cells(row or _build_row_without_record(report), result_cell, links_cell)
+        if row and (match := _RESULT_CELL.fullmatch(result_cell)):
+            self._verdicts_by_result.setdefault(match[1].lower(), set()).add(row.verdict)
         result = yield from _redact_additions(cells)
         if row is None and report.when != "collect":
             cells.clear()

@@ -32,6 +32,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
             node's host was examined.
         causes: The causes and ids that the findings about those objects have, the deepest first.
         is_about_tenant: Whether the failed object is outside the platform's namespaces.
+        hosts: The nodes on which the failure occurs, and those at the other end of a connection.
     """
 
     node: str
@@ -45,6 +46,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     chain: tuple[str, ...] = ()
     causes: tuple[str, ...] = ()
     is_about_tenant: bool = False
+    hosts: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         # msgspec does not encode a subclass of `str`, such as `Fix`.

@@ -14,7 +14,7 @@ from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE, R
 from rke2_acceptance.findings.repairs import Effect, Precondition
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.health.policy import is_tenant_namespace
-from rke2_acceptance.queries.finding_catalog import list_repair_steps
+from rke2_acceptance.queries.finding_catalog import list_further_steps, list_repair_steps
 from rke2_acceptance.queries.findings import Diagnose, Fix, Level
 from rke2_acceptance.queries.kube.lists import get_nodes, get_pods
 from rke2_acceptance.queries.query import run_query
@@ -162,7 +162,8 @@ def filter_findings(
         is_restore_open = ctx.has_open_restore or measure(_is_restore_open, nodes, is_urgent)
         situation = Situation(is_restore_open, confirmed, is_about_tenant=is_tenant)
         printed = filter_repair(steps, situation)
-        if printed == steps:
+        # A repair that only guesses is never shown, so there is nothing to withhold.
+        if printed == steps or (list_further_steps(finding) and not is_restore_open):
             return finding
         return finding.copy_with(diagnose=finding.diagnose if is_labelled else (), fix=printed)
 

@@ -13,7 +13,7 @@ from rke2_acceptance.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.inventory.access import API_ONLY
 from rke2_acceptance.inventory.health_checks import find_check
-from rke2_acceptance.queries.finding_catalog import list_repair_steps
+from rke2_acceptance.queries.finding_catalog import list_further_steps, list_shown_repair_steps
 from rke2_acceptance.queries.findings import Finding as CheckFinding
 from rke2_acceptance.queries.findings import Level as FindingLevel
 from rke2_acceptance.report.explanations import explain_finding
@@ -200,8 +200,8 @@ def _build_finding(finding: CheckFinding, check: str, cause: str) -> Finding:
         message=to_single_line(finding.headline),
         cause=cause.strip(),
         details=list(finding.details),
-        diagnose=list(finding.diagnose),
-        fix=list(map(str, list_repair_steps(finding))),
+        diagnose=[*finding.diagnose, *list_further_steps(finding)],
+        fix=list(map(str, list_shown_repair_steps(finding))),
         since=finding.since or None,
         waived=finding.waived,
         notify=finding.notify,

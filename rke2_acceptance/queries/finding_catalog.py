@@ -20,3 +20,16 @@ def list_repair_steps(finding: Finding) -> tuple[str, ...]:
         step if isinstance(step, Fix) and (step.effects or step.requires) else Fix(step, *effects)
         for step in finding.fix
     )
+
+
+def list_further_steps(finding: Finding) -> tuple[str, ...]:
+    """Return how to look for the cause of a finding that is only an effect and has no repair."""
+    entry = find_entry(finding.code)
+    if entry is None or not entry.diagnose or finding.fix or finding.waived or finding.excused_by:
+        return ()
+    return (entry.diagnose,)
+
+
+def list_shown_repair_steps(finding: Finding) -> tuple[str, ...]:
+    """Return the finding's repair steps, or none if they would only guess at its cause."""
+    return () if list_further_steps(finding) else list_repair_steps(finding)

@@ -12,6 +12,7 @@ from rke2_acceptance.applylog.explanations import get_explanations, get_health_c
 from rke2_acceptance.findings.catalog import find_entry
 from rke2_acceptance.messages.text import format_first_names
 from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.finding_catalog import list_further_steps
 from rke2_acceptance.queries.findings import Level
 from rke2_acceptance.report.findings import HINT_LABELS, get_record_findings, unique_nonempty
 
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.queries.findings import Finding
 
+NO_SUSPECT: Final = "none was found; the evidence below may not show the cause"
 _MAX_QUOTES: Final = 3
 _MAX_NAMES: Final = 3
 _MAX_OBJECTS: Final = 2
@@ -102,7 +104,14 @@ def explain_health_rows(
     selected = [
         replace(row, suspect="") if row.suspect in headlines else row for row in primary + others
     ]
-    return add_explanations(rows, selected, main.where)
+    rows = add_explanations(rows, selected, main.where)
+    further_steps = list_further_steps(main)
+    if rows.get("fix") or not further_steps:
+        return rows
+    rows = rows | {"diagnose": [*rows.get("diagnose", ()), *further_steps]}
+    if main.level is Level.FAIL and not rows.get("suspect"):
+        rows["suspect"] = [NO_SUSPECT]
+    return rows
 
 
 def _inherit_explanation(main: Finding, explanations: Iterable[Explanation]) -> list[Explanation]:
@@ -135,12 +144,15 @@ def explain_gate_rows(
         code = get_health_code(finding)
         if repaired and (entry := find_entry(code)):
             is_repaired = finding.copy_with(code=code).id in repaired
-            (replaced if is_repaired else needed).add(entry.repair)
+            (replaced if is_repaired else needed).add(entry.diagnose or entry.repair)
     hints = {
         label: [line for line in rows[label] if line not in replaced - needed]
         for label in rows.keys() & HINT_LABELS
     }
-    return add_explanations(rows | hints, explanations, records[0].node)
+    rows = add_explanations(rows | hints, explanations, records[0].node)
+    if rows.get("logged") and not (rows.get("suspect") or rows.get("fix")):
+        rows["suspect"] = [NO_SUSPECT]
+    return rows
 
 
 def _replaces_general_advice(row: Explanation) -> bool:

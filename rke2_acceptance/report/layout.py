@@ -9,6 +9,7 @@ from rke2_acceptance.messages.text import get_terminal_width, shorten
 from rke2_acceptance.queries.findings import get_hint_label
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import CardStatus
+from rke2_acceptance.report.explanations import NO_SUSPECT
 from rke2_acceptance.report.findings import HINT_LABELS, OmittedRow, get_record_findings
 from rke2_acceptance.workstation.installation import COMMAND
 
@@ -21,9 +22,10 @@ HANGING_INDENT: Final = " " * 12
 _MAX_ROWS: Final = 8
 _MAX_CARDS: Final = 4
 _MAX_EFFECTS: Final = 2
+_MAX_WARNINGS: Final = 3
 _MAX_HEADLINES: Final = 8
 _WIDE_LABELS: Final = frozenset(
-    {"observed", "examined", "diagnose", "effects", "re-run", "selector"}
+    {"observed", "examined", "diagnose", "effects", "re-run", "selector", "warnings"}
 )
 # A line for known_hosts, or the command that appends one.
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")
@@ -116,7 +118,10 @@ def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list
     if label == "effects" and rows[1:]:
         # While the cause is unknown, the effects are evidence for it.
         most_urgent = f"{rows[0]} (and {len(rows) - 1} more)"
-        return [most_urgent] if "suspect" in card.rows else limit_rows(rows, _MAX_EFFECTS)
+        has_suspect = card.rows.get("suspect", [NO_SUSPECT]) != [NO_SUSPECT]
+        return [most_urgent] if has_suspect else limit_rows(rows, _MAX_EFFECTS)
+    if label == "warnings":
+        return limit_rows(rows, _MAX_WARNINGS)
     # A repair that is cut short can do more harm than none.
     if (
         card.is_urgent

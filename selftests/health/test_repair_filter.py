@@ -331,7 +331,8 @@ def test_the_advice_of_a_gate_is_filtered(world, monkeypatch, changes, is_withhe
     case = SimpleNamespace(**defaults | {"error": CheckFailedError} | changes)
     rules = SimpleNamespace(has_api_access=lambda _: case.has_api)
     graph = SimpleNamespace(steps=["e"], rules=rules)
-    run = SimpleNamespace(cluster=CLUSTER, client=world.client, graph=graph)
+    ledger = SimpleNamespace(read=lambda: SimpleNamespace(open_restore=None))
+    run = SimpleNamespace(cluster=CLUSTER, client=world.client, graph=graph, ledger=ledger)
     error = case.error(format_findings([Finding("down", hint=Fix("start it"))], "STOP", "for 5 s"))
     filter_gate_advice(run, SimpleNamespace(gate=case, facts=case.facts), error)
     advice = FOLLOW_THE_RESTORE if is_withheld else "start it"

@@ -19,6 +19,7 @@ _PROGRAM: Final = rf"(?>{_NAME} |)"
 _LONG_WORD: Final = re.compile(r"(?<![A-Za-z0-9])[A-Za-z0-9]{10,}+")
 _HASH: Final = re.compile(r"[a-z0-9]{10,12}|[0-9a-f]{40}|[0-9a-f]{64}")
 """Matches the hash in a pod's name, a part of a UID, a commit or a digest."""
+_API_VERSION: Final = re.compile(r"v\d{1,2}(?:alpha|beta)\d{1,2}")
 _WORD_PART: Final = re.compile(r"[kK]8s|[A-Z]?[a-z]+|[A-Z]+(?![a-z])|\d+")
 _MIN_AVERAGE_PART_LENGTH: Final = 3
 
@@ -33,6 +34,8 @@ def _hide_random_word(match: re.Match[str]) -> str:
 def _is_plain_value(match: re.Match[str]) -> bool:
     """Return whether the repeated value consists of words and numbers, as `two` or `10Gi` do."""
     value = match.string[match.end(1) : match.end()]
+    if _API_VERSION.fullmatch(value):
+        return True
     # The beginning of a long value is too short to tell.
     return is_plain_text(value) and not value.endswith("...")
 

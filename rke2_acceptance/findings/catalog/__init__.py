@@ -24,6 +24,8 @@ class CatalogEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         meaning: What is wrong, and what follows from it.
         repair: What to do about it. It must be safe for every finding with this code.
         effects: What the repair does. Without any, it is withheld while a restore is open.
+        diagnose: How to look further, if the finding is only an effect of a cause that its check
+            does not measure. A card has this instead of `repair`, which could only guess.
         limit: When it warns or fails. `{name}` stands for that key of the inventory's `limits`.
         accepted_with: The gates of a roll that ask the same question. Accepting an object for one
             of them also accepts this finding about it.
@@ -33,6 +35,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     meaning: str
     repair: str
     effects: frozenset[Effect] = frozenset()
+    diagnose: str = ""
     limit: str = "There is no threshold: it is reported whenever it is observed."
     accepted_with: tuple[str, ...] = ()
 

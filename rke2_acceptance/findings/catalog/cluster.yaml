@@ -63,6 +63,9 @@ H16.missing:
   policy: [settles, keeps-grace-period, caused-by-replacement]
   accepted_with: [next.nodes, after.nodes]
   meaning: A node of the inventory is not registered with the cluster.
+  diagnose: >-
+    Read RKE2's journal on the node. If the node was removed on purpose, remove it from the
+    inventory.
   repair: >-
     Look in RKE2's journal on the node for why it cannot join. If it was removed on purpose, remove
     it from the inventory.
@@ -80,6 +83,7 @@ H16.not-ready:
   policy: [settles, keeps-grace-period, caused-by-restart]
   accepted_with: [next.nodes, after.nodes]
   meaning: A node is NotReady, or still has the taint of a node that is not ready.
+  diagnose: Check that the machine is up, and read the Node's conditions and the kubelet's log.
   repair: >-
     Make sure that the machine is up, that RKE2 and the CNI's pod run on it, and that it reaches the
     servers on TCP 6443 and 9345.
@@ -90,6 +94,7 @@ H16.heartbeat:
   accepted_with: [next.nodes, after.nodes]
   meaning: A node counts as Ready, but its kubelet has stopped renewing its Lease.
   limit: It fails if the Lease is older than {lease_age} s.
+  diagnose: Check that the machine is up, and read the kubelet's log.
   repair: >-
     Bring back the kubelet or its connection to the API. If the node still stays Ready, check that
     the controller manager has a leader.
@@ -153,6 +158,9 @@ H17.crash-loop:
   limit: >-
     It fails in CrashLoopBackOff, or after more than {pod_restarts} restarts of a container that
     fails quickly.
+  diagnose: >-
+    Read the pod's events and the log of the container's previous run, and find out what last
+    changed.
   repair: >-
     Correct the error in the log of the container's previous run, or roll back the workload's last
     change.
@@ -169,6 +177,7 @@ H17.not-ready:
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A pod has not become Ready.
   limit: It fails after {transition} s.
+  diagnose: The pod's events say what it is waiting for.
   repair: >-
     Provide what the pod's events say it is waiting for: a node with room, its image, a volume, a
     network or a passing readiness probe.
@@ -199,6 +208,7 @@ H17.restarts:
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A container has restarted in the last 24 hours, and no boot of its node explains it.
   limit: Any restart warns, and more than {pod_restarts} fail.
+  diagnose: Look at how the container last ended, and at whether the node has rebooted.
   repair: >-
     Look at how the container last ended, and correct its error, memory limit or liveness probe.
     If all pods of a node have restarted, find out whether the node keeps rebooting.
@@ -208,6 +218,7 @@ H17.static-pod:
   policy: [caused-by-restart, ended-by-chart-upgrade, workload]
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A node lacks a static pod that its role requires, such as kube-apiserver or kube-proxy.
+  diagnose: Read RKE2's journal and the kubelet's log on the node.
   repair: >-
     Correct the error in RKE2's journal or the kubelet's log. RKE2 writes the manifest again when it
     restarts; restart a server only while the others are healthy.
@@ -239,6 +250,7 @@ H18.no-leader:
   meaning: >-
     The scheduler or the controller manager has no leader, so pods are not scheduled or replaced.
   limit: It fails if the Lease is older than both {leader_lease_age} s and its own duration.
+  diagnose: Read the component's log on each server.
   repair: >-
     Correct the error in the component's log. It needs a valid certificate and an API server that
     accepts writes.
@@ -247,6 +259,9 @@ H18.no-leader:
 H19.missing:
   policy: [ended-by-chart-upgrade]
   meaning: The cluster has no HelmChart, although RKE2's bundled charts are not disabled.
+  diagnose: >-
+    Look in the journal of rke2-server for manifests that it could not apply, and in
+    server/manifests for .skip files.
   repair: >-
     Look in the journal of rke2-server for manifests that it could not apply, and in its
     server/manifests directory for .skip files.
@@ -255,6 +270,9 @@ H19.missing:
 H19.failed:
   policy: [ended-by-chart-upgrade]
   meaning: The installation of a HelmChart has failed.
+  diagnose: >-
+    Read the log of the chart's helm-install Job. Do not delete the HelmChart, which uninstalls the
+    release.
   repair: >-
     Correct the values in the chart or its HelmChartConfig that the log of its helm-install Job
     rejects. Do not delete the HelmChart, which uninstalls it.
@@ -264,6 +282,7 @@ H19.incomplete:
   policy: [caused-by-waiting-chart, caused-by-broken-cni, ended-by-chart-upgrade]
   meaning: The Job that installs a chart has failed or is stuck.
   limit: A running Job may take {transition} s.
+  diagnose: Read the Job's log, or the events of its pod if that has not started.
   repair: >-
     Correct the error in the Job's log. If its pod has not started, make sure that it can be
     scheduled and can pull its image.
@@ -277,6 +296,10 @@ H19.release:
   limit: >-
     A first attempt may be pending for the chart's `timeout`, which is 5 minutes by default, or for
     {transition} s while its Job runs.
+  diagnose: >-
+    Read the Job's log, which may take several tries because the controller keeps replacing the Job.
+    Do not delete the HelmChart or set its failurePolicy to reinstall, because both uninstall the
+    release.
   repair: >-
     Correct the error in the Job's log, and the Job then tries again. The controller keeps replacing
     that Job, so reading its log may take several tries. Do not delete the HelmChart or set
@@ -287,6 +310,7 @@ H20.claim:
   policy: [user-activity-if-pending]
   meaning: A PersistentVolumeClaim is still Pending, or has lost its volume.
   limit: A claim may be Pending for {transition} s.
+  diagnose: Read the claim's events and the log of its StorageClass's provisioner.
   repair: >-
     For a Pending claim, make sure that its StorageClass exists and its provisioner runs. For a Lost
     one, restore its PersistentVolume.
@@ -296,6 +320,8 @@ H20.volume:
   policy: []
   meaning: A PersistentVolume has failed or is still Pending.
   limit: A volume may be Pending for {transition} s.
+  diagnose: >-
+    Read the volume's events. It may have data that is still needed, so do not delete it yet.
   repair: >-
     Correct the error that the storage driver reports in the volume's events. Check for data that is
     still needed before deleting it.
@@ -305,6 +331,7 @@ H20.released:
   policy: []
   meaning: A released volume with the reclaim policy Delete has not been deleted.
   limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
+  diagnose: Read the log of the volume's provisioner.
   repair: >-
     Correct the error in the provisioner's log, such as missing credentials or a volume that is
     still attached.
@@ -313,6 +340,9 @@ H20.released:
 H20.attachment:
   policy: [caused-by-restart]
   meaning: A volume cannot be attached to a node or detached from it.
+  diagnose: >-
+    Read the log of the CSI driver. Do not force a detach while a node may still write to the
+    volume.
   repair: >-
     Repair the CSI driver or its connection to the storage. Do not force a detach while a node may
     still write to the volume.
@@ -324,6 +354,7 @@ H20.driver:
     Pods of the Ceph CSI driver are missing or not Ready, so Ceph volumes cannot be provisioned or
     mounted.
   limit: A pod may take {transition} s to start.
+  diagnose: Read the events of the driver's pods, and check that its chart is still installed.
   repair: >-
     Correct what the events of the driver's pods report, or install the driver's chart again if it
     is gone.
@@ -387,6 +418,8 @@ H21.no-endpoint:
   meaning: >-
     An admission webhook has no ready pod, so the API server rejects every request that it matches.
   limit: It fails unless the webhook's failurePolicy is Ignore.
+  diagnose: >-
+    Find out why the webhook's Service has no Ready pod, and whether its product was uninstalled.
   repair: >-
     Bring back the pods behind the webhook's Service. Delete the webhook's configuration only if its
     product was uninstalled.
@@ -416,6 +449,7 @@ H22.unavailable:
   policy: []
   meaning: An aggregated API is unavailable, which also blocks the deletion of namespaces.
   limit: It fails after {transition} s.
+  diagnose: Check the pods behind its Service, and whether its product was uninstalled.
   repair: >-
     Bring back the pods behind its Service, and let the servers reach them. Delete the APIService
     only if its product was uninstalled.
@@ -443,6 +477,7 @@ H30.unavailable:
     A Deployment, StatefulSet or DaemonSet has fewer available pods than it wants, or a server has
     no kube-vip pod.
   limit: It fails after {transition} s without progress, or when its controller reports a failure.
+  diagnose: Read the events of the workload, and the logs of its pods that are not Ready.
   repair: >-
     Repair the pods that are not Ready. If pods are missing, the workload's events name the quota,
     policy or webhook that rejects them.
@@ -453,6 +488,7 @@ H30.generation:
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A workload was changed, but its controller has not reacted.
   limit: It fails after {transition} s.
+  diagnose: Check that kube-controller-manager has a leader, and search its log for this workload.
   repair: >-
     Make sure that kube-controller-manager has a leader, and correct the error that it logs for this
     workload.
@@ -463,6 +499,7 @@ H30.rollout:
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: The rollout of a workload is stuck.
   limit: It fails after {transition} s without progress, or at the workload's own deadline.
+  diagnose: Read the events and the logs of the new pods.
   repair: Repair the new pods, or roll the workload back to its previous revision.
   effects: [changes-etcd]
 
@@ -503,6 +540,9 @@ H31.no-endpoint:
   meaning: >-
     The cluster's DNS Service is missing or has no ready endpoint, so pods cannot resolve names.
   limit: At least one endpoint must be ready.
+  diagnose: >-
+    Read the events and the logs of the DNS pods, or the events of their Deployment if there are
+    none.
   repair: >-
     Restore the Service if it is gone, and scale the DNS Deployment up if it has no pods. Otherwise
     correct what their events and logs report, such as an error in the Corefile or a forwarding
@@ -520,6 +560,7 @@ H32.failed:
   policy: [user-activity]
   meaning: A Job has failed.
   limit: There is no threshold, and it only warns.
+  diagnose: Read the log of the Job's pod. The finding ends when the failed Job is deleted.
   repair: >-
     Correct the error in the log of its pod, run it again if it is needed, and delete the failed
     Job.
@@ -538,6 +579,7 @@ H32.cron-job:
   policy: [user-activity]
   meaning: All runs of a CronJob since its last success have failed.
   limit: It warns at once, and fails after {neglected} s.
+  diagnose: Read the log of the CronJob's last Job.
   repair: Correct the error in the log of its last Job, or suspend the CronJob if it is not needed.
   effects: [changes-etcd]
 
@@ -591,6 +633,9 @@ H34.unreachable:
   policy: [caused-by-restart]
   meaning: The API server cannot reach a kubelet, so logs and exec fail for its pods.
   limit: A kubelet must answer within {kubelet_request} s.
+  diagnose: >-
+    Check that the kubelet runs, that the node reaches every server on TCP 9345, and that TCP 10250
+    is open between the nodes.
   repair: >-
     Make sure that the kubelet runs, that the node reaches every server on TCP 9345, and that TCP
     10250 is open between the nodes.
@@ -658,6 +703,7 @@ H35.down:
 H35.not-ready:
   policy: [caused-by-restart]
   meaning: The API server on one server is not ready.
+  diagnose: Read its failed readiness checks and RKE2's journal. Stop no other server meanwhile.
   repair: >-
     Repair what its readiness check or RKE2's journal names, which is often the local etcd member.
     Stop no other server meanwhile.

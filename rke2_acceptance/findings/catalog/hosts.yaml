@@ -119,6 +119,7 @@ H5.corrupt:
 H6.upload:
   policy: []
   meaning: The newest upload of a snapshot to S3 has failed.
+  diagnose: Compare the error with the `etcd-s3` settings and with the S3 server's own log.
   repair: >-
     Correct the endpoint, bucket or credentials in the `etcd-s3` settings, and take a snapshot to
     test the upload.
@@ -312,6 +313,8 @@ H9.proposals:
 H10.stopped:
   policy: [caused-by-restart]
   meaning: etcd is not running on a server that should have a member.
+  diagnose: >-
+    Read the journal of rke2-server and etcd's log. Stop no other server until this member is back.
   repair: >-
     Repair what the journal of rke2-server reports. Start the unit unless it was stopped for
     maintenance or a restore. Stop no other server until this member is back.
@@ -456,12 +459,14 @@ H13.crash-loop:
   policy: []
   meaning: A systemd unit other than RKE2 and keepalived has exited and waits to be restarted.
   limit: There is no threshold, and it only warns.
+  diagnose: Read what the unit's journal shows before each exit.
   repair: Repair the error in the unit's journal, or disable the unit if it is not needed.
   effects: [stops]
 
 H13.stopped:
   policy: [caused-by-restart]
   meaning: The unit of RKE2 or keepalived is not running on a node.
+  diagnose: Read the unit's journal from its last start.
   repair: >-
     Unless it was stopped for maintenance or a restore, correct the last error in its journal and
     start the unit.
@@ -488,6 +493,7 @@ H13.restarts:
     It fails above {service_restarts} restarts in 24 hours. Until the log covers a day, it also
     fails above {service_total_restarts} restarts in all, if the last one was within 24 hours and
     their daily average since the boot is above the first limit.
+  diagnose: Read what the journal shows before each exit.
   repair: >-
     Repair the error that the journal shows before each exit. On a server, also check whether etcd
     is slow or memory is short.

@@ -38,6 +38,7 @@ H25.error:
   meaning: >-
     `cilium status` reports an error for a component.
   limit: A pod may take {transition} s to start.
+  diagnose: Read the log of that Cilium pod, and find out what last changed in Cilium's values.
   repair: >-
     Correct the error in the log of that Cilium pod, or revert the last change to Cilium's values.
   effects: [changes-etcd]

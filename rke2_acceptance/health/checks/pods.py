@@ -44,10 +44,6 @@ _BACK_OFF_RESET: Final = timedelta(minutes=10)
 # not `limits.transition`, which rolls and restores set to zero.
 _FIRST_STATUS_TIME: Final = timedelta(minutes=2)
 _MAX_NAMED_PODS: Final = 3
-_STATIC_POD_REPAIR: Final = (
-    "Correct the error in its log. RKE2's static pods take their flags from the node's "
-    "config.yaml. A lost leader election means that etcd or the API server is slow."
-)
 # Each static pod of a server, with the role that has it and the flag that disables it.
 _SERVER_PODS: Final = (
     ("etcd", "etcd", "etcd"),
@@ -373,6 +369,4 @@ def _build_finding(code: str, pod: PodSummary, message: str, **fields: Any) -> F
     if pod.owner == "Node" and not pod.name.startswith("kube-proxy"):
         etcd = causes.etcd_member_cause(pod.node), causes.ETCD_NOSPACE_CAUSE
         defaults["symptom_of"] = (*etcd, causes.ETCD_QUORUM_CAUSE, causes.ETCD_SLOW_DISK_CAUSE)
-    if pod.owner == "Node" and code == "H17.crash-loop":
-        defaults["fix"] = (_STATIC_POD_REPAIR,)
     return Finding(message, code=code, where=pod.workload, **defaults | fields)

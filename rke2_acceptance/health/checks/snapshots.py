@@ -172,7 +172,7 @@ def _build_finding(
         urgency=Urgency.AT_RISK,
         diagnose=(f"on {host}: sudo journalctl -u rke2-server -g snapshot -n 20",),
         fix=(
-            "Fix what the journal reports, and then take a snapshot.",
+            "Take a snapshot now. If that fails, the command shows the error.",
             ctx.query(Installation).format_command(ctx.cluster.node(host), "etcd-snapshot save"),
         ),
         cause=f"snapshots {host}",
@@ -297,6 +297,7 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
             urgency=Urgency.AT_RISK,
             details=tuple(rejected),
             fix=(fix,),
+            symptom_of=("H6.upload s3",),
         )
 
 

@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from rke2_acceptance.health.examination.reduction import Strength
 from rke2_acceptance.queries.known_causes import Log, list_causes
 
@@ -58,8 +60,11 @@ class Suspicion:
     diagnose: str = ""
 
 
-def interpret_line(line: DecisiveLine, unit: str = "RKE2") -> Suspicion:
-    """Return the meaning of a line, and its repair, which has yet to pass `filter_repair`."""
+def interpret_line(line: DecisiveLine, unit: str = "RKE2", *, is_in_use: bool = False) -> Suspicion:
+    """Return the meaning of a line, and its repair, which has yet to pass `filter_repair`.
+
+    `is_in_use` says that whatever the repair would delete or disable is measured to be in use.
+    """
     # The kubelet writes to RKE2's journal until it has opened its own log.
     is_from_kubelet = line.log is Log.JOURNAL and line.quote.startswith(_KUBELET_ERRORS)
     log = Log.KUBELET if is_from_kubelet else line.log
@@ -70,7 +75,9 @@ def interpret_line(line: DecisiveLine, unit: str = "RKE2") -> Suspicion:
     if cause is None and line.strength is Strength.EXIT:
         return Suspicion(f"{program} exits with the quoted error, for which no repair is known")
     if cause is None:
-        return Suspicion("the quoted error, which is not a known cause and may be only an effect")
+        return Suspicion()
+    if is_in_use:
+        cause = msgspec.structs.replace(cause, removal="")
     is_file = ":" in cause.source
     report = "" if is_file else f" (as in {cause.source})"
     fix = cause.list_steps(unit, settings)

@@ -18,6 +18,7 @@ from rke2_acceptance.health.examination.advice import (
     join_restart,
 )
 from rke2_acceptance.health.examination.object_reader import is_platform_namespace
+from rke2_acceptance.health.examination.other_end import list_mentioned_nodes
 from rke2_acceptance.health.examination.subjects import Kind, Subject, list_subjects
 from rke2_acceptance.health.policy import adapt_commands
 from rke2_acceptance.health.repair_filter import filter_findings
@@ -133,12 +134,13 @@ class ObjectExaminer:
         if len(labels) > 1:
             notes.insert(0, " -> ".join(labels))
         suspect, fix, measured = _find_suspect(chain)
-        if end.repair_note:
+        if end.repair_note and suspect:
             fix += (Fix(end.repair_note, Effect.HARMLESS),)
         ctx = self.reader.ctx
         commands = [quote.command for quote in quotes if quote.command]
         (advice,) = filter_findings([Finding("", diagnose=commands[:1], fix=fix)], ctx, measured)
         advice = adapt_commands(advice, ctx.cluster)
+        mentioned = list_mentioned_nodes(ctx.cluster, (quote.line.quote for quote in quotes))
         return Explanation(
             sanitize(end.label, _MAX_TEXT_LENGTH),
             logged=_sanitize(f"{quote.source}: {quote.line.quote}" for quote in quotes),
@@ -150,6 +152,7 @@ class ObjectExaminer:
             chain=_sanitize(labels),
             causes=_sanitize(cause for step in chain[::-1] for cause in step.causes[::-1]),
             is_about_tenant=self._is_about_tenant(finding),
+            hosts=_sanitize(filter(None, (end.host, *mentioned))),
         )
 
 
@@ -160,14 +163,14 @@ def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[str, ...], set[Prec
         return end.suspect, end.fix, end.measured
     line = end.quotes[0].line if end.quotes else None
     if line and (line.cause or end.is_conclusive or (end.has_failed and find_general_cause(line))):
-        suspicion = interpret_line(line)
+        suspicion = interpret_line(line, is_in_use=end.is_in_use)
         return suspicion.cause, suspicion.fix, end.measured
     if not end.has_failed:
         # A pod that is Ready may log errors that have nothing to do with the failure.
         return _find_suspect(effects) if effects else ("", (), set())
     if any(step.label and step.causes != end.causes for step in effects):
         return f"it follows from the failure of {end.label}", end.fix, end.measured
-    return "", end.fix, end.measured
+    return "", (), end.measured
 
 
 def _sanitize(lines: Iterable[str]) -> tuple[str, ...]:

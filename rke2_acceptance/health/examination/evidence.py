@@ -22,7 +22,7 @@ from rke2_acceptance.components.nodes.passwords import register_registry_passwor
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards
-from rke2_acceptance.components.nodes.setting_keys import get_component_flags, get_value
+from rke2_acceptance.components.nodes.setting_keys import get_component_flags, get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import reduce_settings, reveal_value
 from rke2_acceptance.components.nodes.start_rules import identity, server_url, tokens
 from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
@@ -49,7 +49,7 @@ from rke2_acceptance.queries.known_causes import Log
 from rke2_acceptance.queries.kube.configuration import Secret
 from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode, build_node_list_request
 from rke2_acceptance.queries.kube.objects import parse_response_or_none
-from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.queries.query import Observer, or_unknown
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ParseError, Unknown, parse_stdout, require_success
 from rke2_acceptance.transport.adaptation import DATA_DIR
@@ -114,6 +114,8 @@ class Evidence:
         endangered_mounts: The mounts with RKE2's data that its `rke2-killall.sh` could remove.
         is_restore_open: Whether this node or a server has the start guard of a restore.
         lacks_password_secret: Whether the API says that the node's password has no Secret.
+        ready_namesake: The name under which it registers, if a Ready Node has that name although
+            RKE2 does not run here.
         other_ends: What the other servers have observed of the node.
         host: What the host rules have found, and what differs from a stock host.
     """
@@ -131,6 +133,7 @@ class Evidence:
     endangered_mounts: tuple[str, ...] | Unknown = ()
     is_restore_open: bool = False
     lacks_password_secret: bool = False
+    ready_namesake: str = ""
     other_ends: Sequence[OtherEnd] = ()
     host: HostEvidence = field(default_factory=HostEvidence)
 
@@ -171,6 +174,7 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
         or_unknown(_is_password_secret_missing(ctx, node, state)),
         [or_unknown(query_other_end(ctx, node, server, _PROBE_SECONDS)) for server in servers],
         query_host_evidence(ctx, node, servers[:_MAX_COMPARED_SERVERS]),
+        or_unknown(_query_ready_namesake(ctx, node, state)),
         or_unknown(_register_moved_registry_passwords(ctx, node)),
     )
     clock, log_results, results, ports, etcd, pinned, mounts, is_guarded, lacks_secret = answers[:9]
@@ -184,6 +188,9 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
     now = parse_stdout(require_success(clock), parse_epoch_timestamp)
     has_blocked_port = not isinstance(ports, Unknown) and _is_blocked(ports, etcd.working_peers)
     measured = evaluate_preconditions(state, etcd, ports)
+    ready_namesake = "" if isinstance(answers[11], Unknown) else answers[11]
+    if ready_namesake:
+        measured -= {Precondition.NODE_IS_NOT_READY}
     if any(end.is_blocked for end in other_ends):
         has_blocked_port = True
         measured -= {Precondition.PORTS_ARE_NOT_BLOCKED}
@@ -201,6 +208,7 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
         endangered_mounts=mounts,
         is_restore_open=is_guarded or ctx.has_open_restore,
         lacks_password_secret=lacks_secret is True,
+        ready_namesake=ready_namesake,
         other_ends=other_ends,
         host=host,
     )
@@ -268,6 +276,25 @@ def _is_password_secret_missing(ctx: Context, node: Node, state: NodeState) -> Q
     path = Secret.path_of(f"{node.name}.node-password.rke2", "kube-system")
     response = yield KubeGet(path, ctx.limits.kubectl, secret=True)
     return parse_response_or_none(response, lambda _text: True) is None
+
+
+def _query_ready_namesake(ctx: Context, node: Node, state: NodeState) -> Query[str]:
+    """Return the name with which a node that has not started registers, if that Node is Ready."""
+    if state.is_running or isinstance(state.registered, Unknown):
+        return ""
+    startup, host_name = yield (
+        ctx.query(Startup).settings.subquery(node),
+        ctx.query(Observer).command_on(node.name, "uname -n"),
+    )
+    name = get_value(startup.values, "node-name") or node.name
+    if identity.is_named_after_host(startup.values):
+        name = require_success(host_name).text.strip()
+    if is_enabled(startup.values, "with-node-id") or name.lower() == node.name:
+        namesake = state.registered
+    else:
+        nodes = yield ctx.query(Nodes).via_api.subquery()
+        namesake = nodes.find_node(name.lower())
+    return namesake.name if namesake and namesake.is_ready else ""
 
 
 def _register_moved_registry_passwords(ctx: Context, node: Node) -> Query[None]:

@@ -6,11 +6,14 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from rke2_acceptance.applylog.explanations import Explanation
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.health.examination.evidence import query_evidence, query_state
 from rke2_acceptance.health.examination.explain import explain_node, summarize_reason
+from rke2_acceptance.health.examination.other_end import list_mentioned_nodes
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.prefetch import prefetch
@@ -62,7 +65,11 @@ def examine_nodes(
     def examine(node: Node) -> Explanation | None:
         try:
             evidence = collect(node, client)
-            return explain_node(node, evidence, topic) if evidence else None
+            if evidence is None:
+                return None
+            explanation = explain_node(node, evidence, topic)
+            others = list_mentioned_nodes(cluster, (*explanation.logged, *explanation.examined))
+            return replace(explanation, hosts=tuple(dict.fromkeys([node.name, *others])))
         except InconclusiveError as error:
             if not has_failed(node, None):
                 return None

@@ -53,9 +53,15 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
     logged = [f"{line.log}: {line.quote}" for line in lines]
     if topic is None:
         examined = [*_list_observations(evidence), *examined]
-        if refusal := find_refusal(node, evidence.other_ends):
+        refusal = find_refusal(node, evidence.other_ends)
+        # No server can connect to a node on which RKE2 does not run.
+        is_effect = refusal and refusal.may_be_effect and not state.is_running
+        is_understood = state.unit.active == "inactive" or any(line.cause for line in lines)
+        if refusal and not (is_effect and is_understood):
             logged.insert(1, f"{refusal.line.log} of {refusal.server}: {refusal.line.quote}")
-        elif all(line.strength is Strength.EFFECT for line in lines):
+        if refusal and (is_effect or not refusal.interpret().cause):
+            refusal = None
+        if not refusal and all(line.strength is Strength.EFFECT for line in lines):
             result = f"RKE2 runs, and {NO_CAUSE} of any failure" if state.has_started else NO_CAUSE
             examined.append(_describe_stop(evidence) or result)
         suspicion = next(_list_suspicions(node, evidence, lines, refusal), Suspicion())
@@ -201,8 +207,8 @@ def _list_suspicions(
     if evidence.host.causes:
         yield _suspect_findings(evidence.host.causes)
     # A node reports every refusal of its password in the same words, whatever the server's reason.
-    if refusal and refusal.line.cause and cause and cause.if_password_is_not_stored:
-        yield refusal.interpret()
+    if cause and cause.if_password_is_not_stored:
+        yield from _explain_rejected_password(evidence, refusal)
     if best and cause and best.strength < Strength.SYMPTOM and not is_weak:
         yield _test_line(best, evidence)
     if evidence.violations:
@@ -228,6 +234,19 @@ def _list_suspicions(
         yield _suspect_findings([evidence.host.unusual])
     if best:
         yield _test_line(best, evidence)
+
+
+def _explain_rejected_password(evidence: Evidence, refusal: Refusal | None) -> Iterator[Suspicion]:
+    """Yield the reasons that are known from elsewhere than the node's own log."""
+    if name := evidence.ready_namesake:
+        rename = f"Give this machine a unique `node-name`. Leave the password of {name} as it is."
+        restart = f"Then restart {evidence.state.unit.name}."
+        yield Suspicion(
+            f"it registers as {name}, but another machine is Ready under that name",
+            (Fix(rename, Effect.HARMLESS), Fix(restart, Effect.STOPS_NODE)),
+        )
+    if refusal and refusal.line.cause:
+        yield refusal.interpret()
 
 
 def _is_pinned_to_lost_server(

@@ -9,31 +9,37 @@ from typing import TYPE_CHECKING, Final, cast
 
 from rke2_acceptance.components.nodes.listeners import ETCD_PEER_PORT
 from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.findings.repairs import Effect
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.health.examination.advice import Suspicion, interpret_line
 from rke2_acceptance.health.examination.log_reader import build_log_requests, read_log
 from rke2_acceptance.health.examination.pod_reduction import reduce_errors
 from rke2_acceptance.health.examination.reduction import parse_lines
+from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.queries.known_causes import Log
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rke2_acceptance.components.nodes.journal import LogEntry
     from rke2_acceptance.health.examination.reduction import DecisiveLine
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.queries.requests import Result
 
 _RECENT_SECONDS: Final = 300
 _REFUSAL: Final = re.compile(
-    r"sending http\S* (?!50[23])\d+ response to|tls handshake error from|rejected connection"
+    r"sending http\S* \d+ response to|tls handshake error from|rejected connection"
     r"|unable to verify (password|hash) for node|failed to authenticate request from"
 )
+_UNAVAILABLE: Final = re.compile(r"sending http\S* 50[23] response to", re.IGNORECASE)
+"""A server answers like this if it cannot reach the node, or is not ready to serve it."""
+_DROPPED_CONNECTION: Final = re.compile(r"dial tcp \S+:(\d+): .*(timeout|timed out|no route)")
+_HOST: Final = re.compile(r"(?:[\da-f]{0,4}:){2,7}[\da-f]{1,4}|[\w-]+(?:\.[\w-]+)*")
 _CLOSED_BY_CLIENT: Final = re.compile(
     r"\beof\b|reset by peer|broken pipe|closed network conn|remote error|read tcp .*timeout"
 )
@@ -56,13 +62,24 @@ class OtherEnd:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A line in which a server refuses a node."""
+    """A line in which a server refuses a node, or fails to reach it."""
 
     server: str
     line: DecisiveLine
 
+    @property
+    def may_be_effect(self) -> bool:
+        """Return whether the server would also log it if the node or the server were just down."""
+        return bool(_UNAVAILABLE.search(self.line.quote))
+
     def interpret(self) -> Suspicion:
         """Return its meaning and the first step of its repair, which disrupts neither machine."""
+        if self.may_be_effect and (dropped := _DROPPED_CONNECTION.search(self.line.quote)):
+            repair = f"Open TCP {dropped[1]} from the servers to this node, and check the route."
+            cause = f"{self.server} cannot connect to this node's port {dropped[1]}"
+            return Suspicion(cause, (Fix(repair, Effect.HARMLESS),))
+        if self.line.cause is None and self.may_be_effect:
+            return Suspicion()
         if self.line.cause is None:
             return Suspicion(f"{self.server} refuses this node with the quoted error")
         suspicion = interpret_line(self.line)
@@ -101,7 +118,9 @@ def find_refusal(node: Node, ends: Sequence[OtherEnd]) -> Refusal | None:
                 since = result.at.timestamp() - _RECENT_SECONDS
                 lines = reduce_refusals(log, read_log(log, result), names, since)
                 refusals += [Refusal(end.server, line) for line in lines]
-    return min(refusals, key=lambda refusal: refusal.line.strength, default=None)
+    return min(
+        refusals, key=lambda refusal: (refusal.may_be_effect, refusal.line.strength), default=None
+    )
 
 
 def reduce_refusals(
@@ -110,12 +129,22 @@ def reduce_refusals(
     """Return the best of the recent lines in which a server refuses one of these clients."""
     client = re.compile(rf"(?<![\w.-])({'|'.join(map(re.escape, names))})(?![\w.-])")
     recent = [entry for entry in entries if entry.timestamp >= since]
-    return reduce_errors(
-        [
-            line
-            # etcd has the client's address in a field that is not part of the line's text.
-            for line in parse_lines(log, recent)
-            if client.search(recent[-line.lines_from_end].text or "")
-            if _REFUSAL.search(line.key) and not _CLOSED_BY_CLIENT.search(line.key)
-        ]
-    )
+    lines = [
+        line
+        # etcd has the client's address in a field that is not part of the line's text.
+        for line in parse_lines(log, recent)
+        if client.search(recent[-line.lines_from_end].text or "")
+        if _REFUSAL.search(line.key) and not _CLOSED_BY_CLIENT.search(line.key)
+    ]
+    # A server may log many failed requests to a node, which must not hide why it refuses that node.
+    return reduce_errors([line for line in lines if not _UNAVAILABLE.search(line.key)] or lines)
+
+
+def list_mentioned_nodes(cluster: Cluster, texts: Iterable[str]) -> list[str]:
+    """Return the names of the nodes whose name or address is in one of these texts."""
+    words = set(_HOST.findall(" ".join(texts)))
+    return [
+        node.name
+        for node in cluster.nodes
+        if not words.isdisjoint(map(str, (node.name, node.address, *node.other_addresses)))
+    ]

@@ -27,6 +27,7 @@ from rke2_acceptance.health.examination.reduction import Strength, find_decisive
 from rke2_acceptance.health.examination.steps import (
     Step,
     follow_error,
+    is_chart_in_use,
     is_node_silent,
     lead_to_pods,
     lead_to_ready_pods,
@@ -85,7 +86,7 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
     containers = [] if pod.deletion_due else _select_failed_containers(reader, pod)
     if pod.ready and not (containers or pod.deletion_due):
         return None
-    step = Step(f"pod {pod}", (workload_cause(pod.workload),))
+    step = Step(f"pod {pod}", (workload_cause(pod.workload),), host=pod.node)
     if not pod.node:
         _examine_scheduling(reader, pod, step)
         return step
@@ -99,6 +100,7 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
     if pod.owner == "Node" and _GENERATED.match(pod.name) and _FLAG_ERROR.search(step.error_text):
         step.repair_note = "RKE2's static pods take their flags from the node's config.yaml."
     step.measured = measure_preconditions(reader, pod, step)
+    step.is_in_use = is_chart_in_use(reader, step, pod.workload)
     if not step.suspect:
         step.leads += _list_leads(reader, pod, step)
     if is_network_pod(pod) and _API_SERVICE.search(step.error_text):
@@ -113,7 +115,7 @@ def examine_ready_pod(reader: ObjectReader, name: str) -> Step | None:
     pod = reader.pods[name]
     if reader.find_log_refusal(pod) or is_node_silent(reader, pod.node):
         return None
-    step = Step(f"pod {pod}", has_failed=False)
+    step = Step(f"pod {pod}", host=pod.node, has_failed=False)
     for container in reader.read_containers(pod)[:_MAX_CONTAINERS]:
         _quote_log(reader, pod, container, step, None)
     step.quotes = [quote for quote in step.quotes if quote.line.strength <= Strength.ERROR]

@@ -153,6 +153,13 @@ class Candidate:
         """Return whether its cause only says which step has failed."""
         return self.cause is not None and self.cause.is_wrapper
 
+    def without_guess(self) -> Candidate:
+        """Return it as an unknown error if it is a wrapper whose inner error is not recognized."""
+        if self.cause is None or self.cause.is_shown_by(self.line.key):
+            return self
+        is_at_exit = self.strength is Strength.KNOWN_EXIT
+        return Candidate(self.line, Strength.EXIT if is_at_exit else Strength.ERROR)
+
 
 @without_traceback
 def find_decisive_lines(
@@ -443,6 +450,7 @@ def choose_lines(ranked: list[Candidate]) -> list[DecisiveLine]:
             chosen.append(candidate)
         if len(chosen) == _MAX_QUOTES:
             break
+    chosen = [candidate.without_guess() for candidate in chosen]
     return [
         DecisiveLine(
             candidate.line.log,

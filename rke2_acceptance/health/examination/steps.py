@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.health.checks.workloads import ADD_ONS
 from rke2_acceptance.health.examination.explain import summarize_reason
 from rke2_acceptance.health.examination.pod_reduction import reduce_messages
 from rke2_acceptance.health.examination.reduction import Strength
@@ -49,19 +50,22 @@ class Step:
     Attributes:
         label: The subject's name for a card, such as `pod kube-system/rke2-canal-x7k2p`.
         causes: The causes or ids of the health findings that report this subject.
+        host: The node on which it runs, if it is a pod.
         has_failed: Whether its state shows a failure. Otherwise it only leads to other subjects,
             or has only logged an error.
         quotes: Its decisive lines, best first.
         notes: What else was observed, and what could not be read.
         suspect: A cause that follows from its state, which outranks its quotes.
-        fix: The repair for that cause, or what to do if no known cause is found.
+        fix: The repair for that cause.
         repair_note: What to know before any repair of it.
         measured: The preconditions of a disruptive repair that were measured to hold.
+        is_in_use: Whether it installs a chart that the cluster already runs.
         leads: The subjects that would explain its failure if they have failed too, in order.
     """
 
     label: str
     causes: tuple[str, ...] = ()
+    host: str = ""
     has_failed: bool = True
     quotes: list[Quote] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -69,6 +73,7 @@ class Step:
     fix: tuple[str, ...] = ()
     repair_note: str = ""
     measured: set[Precondition] = field(default_factory=set)
+    is_in_use: bool = False
     leads: list[Subject] = field(default_factory=list)
 
     @property
@@ -152,6 +157,15 @@ def is_node_silent(reader: ObjectReader, name: str) -> bool:
     """Return whether the node's kubelet has stopped reporting, so its pods' states are stale."""
     node = reader.nodes.get(name)
     return node is not None and node.status.find("Ready", "True", "False") is None
+
+
+def is_chart_in_use(reader: ObjectReader, step: Step, workload: str) -> bool:
+    """Return whether the workload installs a chart that has a release or pods already."""
+    _, is_installer, chart = workload.partition(f"/{HELM_JOB_PREFIX}")
+    if not is_installer:
+        return False
+    main_workload = ADD_ONS.get(chart.removesuffix("-crd"))
+    return "upgrade failed" in step.error_text or main_workload in reader.pods_by_workload
 
 
 def follow_error(reader: ObjectReader, step: Step, workload: str = "") -> Iterator[Subject]:

@@ -19,6 +19,7 @@ from rke2_acceptance.health.examination.pod_reduction import reduce_pod_log
 from rke2_acceptance.health.examination.steps import (
     Step,
     follow_error,
+    is_chart_in_use,
     lead_to_pods,
     lead_to_ready_pods,
     lead_to_replicas,
@@ -131,8 +132,10 @@ def _examine_job(reader: ObjectReader, job: Job, pods: list[PodSummary], step: S
     _quote_warnings(reader, job, step)
     if failure := job.status.find("Failed", "True"):
         step.add_messages("status", [failure.message], _format_conditions_command(job))
-        step.notes.append(f"the pods of {step.label} are gone, and so are their logs")
-        step.fix = ("Read the pod's log in your log collector, or while the Job next runs.",)
+        step.notes.append(
+            f"the pods of {step.label} are gone, and so are their logs, unless your log collector "
+            "has them"
+        )
 
 
 @without_traceback
@@ -160,6 +163,7 @@ def _examine_release(reader: ObjectReader, name: str) -> Step | None:
     if attempt and (has_failed or attempt.has_exited_zero):
         lines = reduce_pod_log(attempt.log.text.splitlines(), has_exited=True)
         step.add_quotes(step.label, lines, chart.logs_command)
+        step.is_in_use = is_chart_in_use(reader, step, name)
         step.leads += follow_error(reader, step, name)
         return step
     if not (has_failed and job and job.complete):

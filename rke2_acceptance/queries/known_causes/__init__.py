@@ -109,6 +109,8 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             `{unit}` stands for RKE2's unit, and `{settings}` for the place of the program's flags.
         source: The public report, manual or source file in which it is described.
         effects: What `repair` does. Without any, it is withheld while a restore is open.
+        removal: A branch of `repair` that deletes or disables something. It is left out if that
+            thing is measured to be in use.
         restart: The restart of RKE2 that follows `repair`. It can be withheld by itself.
         match: The lines that show it. A cause that only a measurement shows has none.
         diagnose: A command that shows more on the node.
@@ -120,7 +122,9 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         cni_fault: The short cause in `H17.sandbox`, if it keeps the network from all new pods.
         is_symptom: Whether it often follows from another cause, which is then preferred.
         is_wrapper: Whether it only says which step has failed. A known reason in the same line, or
-            in the errors before an exit, is then preferred.
+            in the errors before an exit, is then preferred. It is suspected itself only if its line
+            also has one of the `connection_errors`, or its `inner_error`.
+        inner_error: The further errors within a wrapper that its meaning and repair fit.
         is_general: Whether it also explains a chosen line of any log that has no other cause.
         is_logged_once: Whether the line is not repeated although the problem lasts.
         can_follow_from_closed_port: Whether a port that is measured to be blocked explains it.
@@ -135,6 +139,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     repair: str
     source: str
     effects: frozenset[Effect] = frozenset()
+    removal: str = ""
     restart: str = ""
     match: Patterns = Patterns([])
     diagnose: str = ""
@@ -145,6 +150,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     cni_fault: str = ""
     is_symptom: bool = False
     is_wrapper: bool = False
+    inner_error: Patterns = Patterns([])
     is_general: bool = False
     is_logged_once: bool = False
     can_follow_from_closed_port: bool = False
@@ -152,12 +158,19 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     if_member_runs: str = ""
     if_password_is_not_stored: str = ""
 
+    def is_shown_by(self, key: str) -> bool:
+        """Return whether a line that matches it says enough to suspect it."""
+        if not self.is_wrapper:
+            return True
+        return load_known_lines().connection_errors.matches(key) or self.inner_error.matches(key)
+
     def list_steps(
         self, unit: str = "RKE2", settings: str = "RKE2's configuration"
     ) -> tuple[Fix, ...]:
         """Return all steps of the repair with their declarations, before any is withheld."""
         names = {"unit": unit, "settings": settings}
-        steps = [Fix(self.repair.format_map(names), *self.effects)]
+        repair = f"{self.repair} {self.removal}".rstrip()
+        steps = [Fix(repair.format_map(names), *self.effects)]
         if self.restart:
             steps.append(Fix(self.restart.format_map(names), Effect.STOPS_NODE))
         if rest := self.disruptive:
@@ -180,6 +193,7 @@ class KnownLines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     requests: Patterns
     harmless_in_pods: Patterns
     vague: Patterns
+    connection_errors: Patterns
     topics: dict[Topic, Patterns]
     causes: dict[str, KnownCause]
 

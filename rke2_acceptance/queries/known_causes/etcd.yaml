@@ -71,6 +71,7 @@ etcd-peers-not-found:
   source: rancher/rke2#3383
   can_follow_from_closed_port: true
   is_wrapper: true
+  inner_error: ['from peer urls(: could not|\W*$)']
 etcd-other-cluster:
   match: ['cluster id mismatch']
   meaning: the servers' databases belong to different etcd clusters, as after a reset of one of them

@@ -26,9 +26,22 @@ helm-waits-for-operator:
 helm-ownership:
   match: ['cannot be imported into the current release']
   meaning: an object of the chart already exists and does not belong to this release
-  repair: If another release provides it, turn that part off in one of the two charts, or list RKE2's chart under `disable` if it was never installed. Otherwise give the object the quoted label and annotations, so that Helm adopts it. Do not delete a CRD, because its objects go with it.
+  repair: If another release provides it, turn that part off in one of the two charts. Otherwise give the object the quoted label and annotations, so that Helm adopts it. Do not delete a CRD, because its objects go with it.
+  removal: A chart of RKE2 that was never installed can instead be listed under `disable`.
   effects: [changes-etcd]
   source: helm/helm:pkg/action/validate.go
+crd-stored-version:
+  match: ['status\.storedversions\S* invalid value']
+  meaning: the chart's CRD lacks the quoted version, in which the cluster has stored objects of that kind
+  repair: 'First save all objects of the chart''s CRDs, and set `failurePolicy: abort` in its HelmChartConfig, because a reinstall can delete the CRDs and their objects. With the earlier CRD, rewrite the objects in a version that the new one has, and then take the quoted version out of the CRD''s `status.storedVersions`. Do not delete the CRD or the HelmChart.'
+  effects: [changes-etcd]
+  source: rancher/rke2-charts#729
+helm-apply-conflict:
+  match: ['conflict occurred while applying object', '(installation|upgrade) failed: .*apply failed with \d+ conflict']
+  meaning: the quoted field was changed outside Helm, and Helm 4 does not overwrite a field that another manager owns
+  repair: 'If the change should stay, put it into the chart''s values. To let Helm take the field back, set `forceConflicts: true` in the spec of the HelmChartConfig or the HelmChart, if this release of RKE2 has that field. Do not delete the HelmChart, which would uninstall the release.'
+  effects: [changes-etcd]
+  source: k3s-io/helm-controller#343
 helm-removed-api:
   match: ['manifest contains removed kubernetes api']
   meaning: Helm's record of the release has an API that this version of Kubernetes no longer serves
@@ -56,7 +69,7 @@ service-address-taken:
   effects: [changes-etcd]
   source: rancher/rke2#5492
 helm-values:
-  match: ['failed to parse /config/', 'values don''t meet the spec', 'yaml parse error on', '^error: (?!.*\bcrds?\b).*(execution error at|template: \S+/templates/|failed: \S+/templates/\S+:\d)', '^error: (installation|upgrade) failed: .*(cannot unmarshal|error validating data| is invalid: (?!.*field is immutable))']
+  match: ['failed to parse /config/', 'values don''t meet the spec', 'yaml parse error on', '^error: (?!.*\bcrds?\b).*(execution error at|template: \S+/templates/|failed: \S+/templates/\S+:\d)', '^error: (installation|upgrade) failed: .*(cannot unmarshal|error validating data| is invalid: (?!status\.|.*field is immutable))']
   meaning: the chart's values are invalid, or do not fit this version of the chart
   repair: 'Correct `valuesContent` in the HelmChartConfig or the HelmChart, at its source: the file in server/manifests on every server, or the cluster''s settings in Rancher. The job then runs again. Do not delete the HelmChart, which would uninstall the release.'
   effects: [changes-etcd]
@@ -81,3 +94,4 @@ helm-repository:
   effects: [harmless]
   source: helm/helm:pkg/cmd/repo_add.go
   is_wrapper: true
+  inner_error: ['index\.yaml : 40\d']

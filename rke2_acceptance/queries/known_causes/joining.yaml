@@ -62,7 +62,8 @@ server-url:
 node-password:
   match: ['node password rejected', 'unable to verify local node password.*hash does not match']
   meaning: the cluster knows this node name with another password, as after a reinstall or with a duplicate host name
-  repair: If another live machine has this name, set a unique `node-name`. Otherwise restore /etc/rancher/node/password, or delete the node's Secret NAME.node-password.rke2 in kube-system. If there is no such Secret, the servers cannot create it, and their journals say why.
+  repair: If another live machine has this name, set a unique `node-name`. Otherwise restore /etc/rancher/node/password.
+  removal: If that file is lost, delete the node's Secret NAME.node-password.rke2 in kube-system. If there is no such Secret, the servers cannot create it, and their journals say why.
   effects: [changes-etcd]
   source: k3s-io/k3s#6054
   if_password_is_not_stored: node-password-not-stored

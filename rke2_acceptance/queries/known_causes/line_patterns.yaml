@@ -126,8 +126,14 @@ harmless_in_pods:
   - 'context canceled["}]*$|server closed$|use of closed network conn|object has been modified'
   - '^goroutine \d|^\[signal sig|^created by |^\S+\((0x|\{|\.\.\.|\)$)|^exit status \d+$|^usage:|^traceback '
   - '^[\w-]+: (true|false|\d+|""|null)$|^--[\w-]+=|^info: (environment|arguments): |\b0 (errors?|failed)\b|nameserver limits'
-  - 'configuration may be incomplete or incorrect|failed to load kernel module|using iptables proxy'
+  - 'configuration may be incomplete or incorrect|failed to load kernel module|using iptables proxy|error cleaning up nftables rules'
   - '^calico node failed to start|^terminating$|does not have any active endpoint'
+
+# A wrapper that has one of these errors has failed to reach something.
+connection_errors:
+  - 'dial (tcp|udp)|no such host|server misbehaving|(could not|couldn''t) resolve|failed to connect'
+  - 'timeout|timed out|deadline exceeded|connection (refused|reset)|no route|unreachable|\beof\b'
+  - 'x509: |\btls: |\bssl\b|http response to https client'
 
 # These messages only repeat that something has failed.
 vague:

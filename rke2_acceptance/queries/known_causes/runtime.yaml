@@ -70,6 +70,7 @@ cri-plugin:
   ended_by: *containerd-works
   is_logged_once: true
   is_wrapper: true
+  inner_error: ['snapshotter|registry|mirror|config']
 runtime-image:
   match: ['failed to get runtime image']
   meaning: RKE2's runtime image is in no local archive and cannot be pulled from the registry
@@ -77,6 +78,7 @@ runtime-image:
   effects: [harmless]
   source: rancher/rke2:pkg/bootstrap/bootstrap.go
   is_wrapper: true
+  inner_error: &registry-errors ['unauthorized|denied|forbidden|(manifest|name).unknown|not found|back-off pulling']
 system-image:
   match: ['failed to get sandbox image', '(failed to pull( and unpack)?|back-off pulling) image "\S*(hardened-(etcd|kubernetes)|pause)']
   meaning: an image that the static pods need is not on the host and cannot be pulled
@@ -85,6 +87,7 @@ system-image:
   restart: Then restart {unit}.
   source: containerd/containerd:internal/cri/server/podsandbox/sandbox_run.go
   is_wrapper: true
+  inner_error: *registry-errors
 
 runtime-missing:
   match: ['no runtime for "\S+" is configured']

@@ -93,6 +93,13 @@ profile:
   effects: [harmless]
   restart: Then restart {unit}.
   source: rancher/rke2:pkg/cli/cmds/profile_linux.go
+standalone-ingress-nginx:
+  match: ['ingress-nginx is no longer supported as a standalone']
+  meaning: from v1.37 on, RKE2 does not start if ingress-nginx is the only value of `ingress-controller`
+  repair: To keep ingress-nginx while you migrate, list both ingress-nginx and traefik in `ingress-controller` on every server, and first give Traefik other ports, as RKE2's guide to the migration describes. Listing only traefik uninstalls ingress-nginx. If you use neither, set it to none.
+  effects: [changes-etcd]
+  restart: Then restart {unit}.
+  source: rancher/rke2#11156
 address-settings:
   match: ['must share the same ip version', 'invalid (cluster-cidr|service-cidr|cluster-dns|node-ip|node-external-ip)']
   meaning: the node's addresses and the cluster's ranges are invalid or do not fit together

@@ -97,3 +97,4 @@ s3-endpoint:
   effects: [harmless]
   source: k3s-io/k3s:pkg/etcd/s3/s3.go
   is_wrapper: true
+  inner_error: ['bucket.* (does not exist|name|is not valid)|endpoint|region|moved permanently']

@@ -18,7 +18,7 @@ from rke2_acceptance.applylog.network import SUSPECTED
 from rke2_acceptance.applylog.record import list_or_empty
 from rke2_acceptance.messages.text import format_count, format_first_names
 from rke2_acceptance.procedure.run_kinds import RERUN_FACT, find_run_kind
-from rke2_acceptance.queries.finding_catalog import list_repair_steps
+from rke2_acceptance.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.advice import add_target_options
@@ -142,8 +142,10 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
     modes = {False, *(record.is_api_only for record in by_check.values())}
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
     targets = {mode: advice.get_last_target_options(log, api_only=mode) for mode in modes}
+    explanations = get_explanations(by_check.values())
+    problems = group_by_cause(findings, explanations)
     cards = []
-    for problem in group_by_cause(findings, get_explanations(by_check.values())):
+    for problem in problems:
         main = problem.main
         checks = unique_nonempty(
             finding.check for finding in (*problem.findings, *problem.symptoms)
@@ -152,6 +154,7 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         api_only = record is not None and record.is_api_only
         rows = _build_rows(problem, checks)
         rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], by_check.values())
+        rows["warnings"] = _list_related_warnings(problem, problems, explanations)
         since = min(filter(None, (finding.since for finding in problem.findings)), default="")
         is_old = record and since < format_timestamp(record.started - _NEW_PROBLEM_AGE)
         if since and is_old and main.level is not Level.UNKNOWN:
@@ -175,6 +178,28 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             )
         )
     return cards
+
+
+def _list_related_warnings(
+    problem: Problem, problems: Iterable[Problem], explanations: Iterable[Explanation]
+) -> list[str]:
+    """Return the warnings about a failure's nodes, and about the other end of their connections."""
+    if problem.main.level is Level.WARN:
+        return []
+    ids = {finding.id for finding in problem.findings}
+    subjects = {finding.where for finding in problem.findings}
+    for explanation in explanations:
+        if not ids.isdisjoint(explanation.findings):
+            subjects.update(explanation.hosts)
+    warnings = [
+        finding
+        for other in problems
+        if other.main.level is Level.WARN
+        for finding in other.findings
+        if not (finding.waived or finding.excused_by)
+        if not subjects.isdisjoint(filter(None, finding.where.split(", ")))
+    ]
+    return [f"{finding.code}  {finding.headline}" for finding in warnings]
 
 
 def _get_label(problem: Problem) -> str:
@@ -225,7 +250,7 @@ def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]
         "suspect": [line.removeprefix(SUSPECTED) for line in suspected],
         "effects": effects,
         "diagnose": [] if main.waived else list(main.diagnose),
-        "fix": [] if main.waived else list(list_repair_steps(main)),
+        "fix": [] if main.waived else list(list_shown_repair_steps(main)),
     }
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.inventory.health_checks import find_check
-from rke2_acceptance.queries.finding_catalog import list_repair_steps
+from rke2_acceptance.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.report.cards import Card, CardStatus
 from rke2_acceptance.report.health import charts, values
 from rke2_acceptance.report.health.cards import build_health_cards
@@ -55,6 +55,6 @@ def render_health_page(
         values=values,
         find_check=find_check,
         get_findings=get_findings,
-        list_repair_steps=list_repair_steps,
+        list_repair_steps=list_shown_repair_steps,
         **context,
     )

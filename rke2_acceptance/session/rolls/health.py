@@ -14,7 +14,7 @@ from rke2_acceptance.findings.catalog.policy import Policy
 from rke2_acceptance.health.registry import HOST_CHECKS
 from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
 from rke2_acceptance.queries.context import WARNINGS, node_cause
-from rke2_acceptance.queries.finding_catalog import list_repair_steps
+from rke2_acceptance.queries.finding_catalog import list_further_steps, list_shown_repair_steps
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -264,11 +264,12 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
         advice = f"to accept it for this roll, add {options}"
     if main.cause == node_cause(main.where):
         advice = f"to go on without this node, add {format_skip_option(main.where)}\n{advice}"
+    steps = (*main.diagnose, *list_further_steps(main), *list_shown_repair_steps(main))
     return Finding(
         f"{main.code}: {main.headline}",
         where=main.where,
         details=details,
-        hint="\n".join((*main.diagnose, *list_repair_steps(main), advice)),
+        hint="\n".join((*steps, advice)),
         cause=main.cause,
         remaining={
             f"{member.where}: {unit}": count

@@ -64,7 +64,9 @@ def build_context(cluster=CLUSTER, *, files=None, commands=None, **results):
     queries = {"read": read, "missing_paths": list_missing} | results
     observer = SimpleNamespace(**{name: fake_query(result) for name, result in queries.items()})
     observer.command_on = fake_query(lambda _, command: build_result(commands[command])).subquery
-    return SimpleNamespace(cluster=cluster, limits=cluster.limits, query=lambda _: observer)
+    return SimpleNamespace(
+        cluster=cluster, limits=cluster.limits, query=lambda _: observer, has_open_restore=False
+    )
 
 
 def run(steps, response=None):

@@ -62,6 +62,7 @@ def collect(monkeypatch):
             "query_etcd_state": EtcdState(OPEN, [], False, False),
             "_query_pinned_server": "",
             "_is_password_secret_missing": False,
+            "_query_ready_namesake": "",
             "query_other_end": SimpleNamespace(is_blocked=False),
             "query_host_evidence": HostEvidence(),
             "_register_moved_registry_passwords": None,

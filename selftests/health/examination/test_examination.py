@@ -129,6 +129,7 @@ def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
         client=lab.client,
         current=SimpleNamespace(gate=step.list_gates()[0].gate, node=lab.cluster.node(SERVER)),
         live=SimpleNamespace(print_notice=notices.append),
+        ledger=SimpleNamespace(read=lambda: SimpleNamespace(open_restore=None)),
     )
     examiner = Examiner(run)
     for seconds, count in ((0, 0), (29, 0), (30, 1), (90, 1)):
@@ -144,7 +145,8 @@ def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
 )
 def test_the_effects_of_a_hang_are_not_quoted(lab, tmp_path, code, is_explained):
     lab.apply(fault("start-fails", node=SERVER, kube_apiserver="a request failed"))
-    ledger = SimpleNamespace(folder=tmp_path, run="1")
+    log_state = SimpleNamespace(open_restore=None)
+    ledger = SimpleNamespace(folder=tmp_path, run="1", read=lambda: log_state)
     run = SimpleNamespace(cluster=lab.cluster, client=lab.client, ledger=ledger)
     attempt = SimpleNamespace(gate=SimpleNamespace(id="H10", examines_nodes=False), facts={})
     error = CheckFailedError(Finding("etcd fails", code=code, where=SERVER))

@@ -359,7 +359,9 @@ def run_health(lab, tmp_path):
     """Return a function that gives the text of each card, and the requests that were sent."""
 
     def run(*changes, checks=CHECKS, **settings):
-        state = SimpleNamespace(ledger=SimpleNamespace(folder=tmp_path, run="1"))
+        log_state = SimpleNamespace(open_restore=None)
+        ledger = SimpleNamespace(folder=tmp_path, run="1", read=lambda: log_state)
+        state = SimpleNamespace(ledger=ledger)
         examiner = Examiner(state)
 
         def check_and_examine(ctx):

@@ -141,11 +141,16 @@ def ask_peer(error):
         ("etcd-peers-not-found", {"etcd": ask_peer("EOF")}),
         ("registry-certificate", {"kubelet": [klog(PULL.format("hardened-etcd", UNTRUSTED))]}),
         ("proxy-unreachable", {"kubelet": [klog(PULL.format("pause", "proxyconnect tcp: EOF"))]}),
-        ("system-image", {"kubelet": [klog(PULL.format("pause", "odd"))]}),
+        ("system-image", {"kubelet": [klog(PULL.format("pause", TIMEOUT))]}),
     ],
 )
 def test_a_wrapper_gives_way_to_its_known_reason(cause, logs):
     assert reduce(**logs)[0].cause is CAUSES[cause]
+
+
+def test_a_wrapper_with_an_unknown_reason_is_quoted_without_a_cause():
+    (line,) = reduce(kubelet=[klog(PULL.format("pause", "odd"))])
+    assert line.cause is None
 
 
 def test_an_etcd_that_does_not_answer_is_suspected_only_if_it_is_the_local_one():

@@ -148,7 +148,8 @@ def test_the_warning_about_a_failed_job_is_examined_for_the_platform(
 ):
     def check_and_examine(ctx):
         require_health_check(ctx)
-        ledger = SimpleNamespace(folder=tmp_path, run="1")
+        log_state = SimpleNamespace(open_restore=None)
+        ledger = SimpleNamespace(folder=tmp_path, run="1", read=lambda: log_state)
         state = SimpleNamespace(cluster=ctx.cluster, client=ctx.client, ledger=ledger)
         attempt = SimpleNamespace(gate=SimpleNamespace(id=ctx.check), facts=ctx.facts)
         Examiner(state).explain_warnings(attempt)

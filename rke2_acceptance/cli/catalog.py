@@ -379,6 +379,8 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     yield "plan", f"{COMMAND_NAME} plan {gate.id}"
     authorization = " --authorize=NAME" if gate.needs_authorization else ""
     attestation = f" --operator=NAME --attest='{gate.id}=TEXT'" if gate.attested else ""
+    if gate.impact:
+        yield "impact", f"the command below {gate.impact}"
     yield "run", f"{COMMAND_NAME} run {gate.id}{authorization}{attestation}"
 
 

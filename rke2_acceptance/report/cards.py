@@ -26,6 +26,7 @@ from rke2_acceptance.report.findings import (
     summarize_findings,
     unique_nonempty,
 )
+from rke2_acceptance.report.impact import describe_impact
 from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
@@ -110,10 +111,18 @@ class Card:
 
     @property
     def all_rows(self) -> list[tuple[str, list[str]]]:
-        """Return each label with its lines. The cause and its repair come first, if known."""
+        """Return each label with its lines. The cause and its repair come first, if known.
+
+        A row with a disruptive command is preceded by one that says what the command disrupts.
+        """
         leading = _LEADING_LABELS if self.is_health or "suspect" in self.rows else ()
         rows = {label: self.rows[label] for label in leading if label in self.rows} | self.rows
-        return [*rows.items(), *self.follow_up.items()]
+        all_rows = []
+        for label, lines in (*rows.items(), *self.follow_up.items()):
+            if impact := describe_impact(lines):
+                all_rows.append(("impact", [f"the command below {impact}"]))
+            all_rows.append((label, lines))
+        return all_rows
 
     @property
     def is_urgent(self) -> bool:

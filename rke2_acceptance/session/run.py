@@ -230,6 +230,8 @@ class Run(RunState):
             self._report_changed_code(attempt)
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
+        if attempt.has_started_drill and record.verdict is not Verdict.PASS:
+            self.failed_drill = self.failed_drill or record
         if record.verdict.supersedes_earlier and not attempt.gate.is_custom:
             self._facts[attempt.key] = record.facts
             if self.identity is None:

@@ -67,6 +67,8 @@ class RunState:
     applied_before: frozenset[str] = frozenset()
     """The control-plane nodes recorded as applied earlier, or all once they have joined."""
     _namespaces_swept: bool = False
+    failed_drill: GateRecord | None = None
+    """The first drill of this run that has started and has not passed."""
     not_due: dict[str, str] = field(default_factory=dict)
     """The earlier verdict and its date for each selected drill that is already done."""
 

@@ -139,8 +139,10 @@ objects:
 def test_no_drill_starts_on_another_machine_with_volumes_or_on_a_tainted_agent(tmp_path, unusual):
     (tmp_path / "unusual.yaml").write_text(UNUSUAL.replace("kube-vip", "keepalived"))
     (tmp_path / "scenario.yaml").write_text(UNSAFE_TARGETS)
-    options = f"--scenario={tmp_path / 'scenario.yaml'}", "--authorize=ada", "--gate=C.5,C.6,W-1"
-    result = suite("--lab", *unusual, *options)
+    options = f"--scenario={tmp_path / 'scenario.yaml'}", "--authorize=ada"
+    # C.5 fails, which would keep the other drills of its run from looking at their targets.
+    for gates in ("C.6,W-1", "C.5"):
+        result = suite("--lab", *unusual, *options, f"--gate={gates}")
     lines, by_gate = read_log(tmp_path)
     problems = {gate: verdict for gate, verdict in by_gate.items() if verdict != "PASS"}
     assert problems == {"C.5": "FAIL", "C.6": "BLOCKED", "W-1": "BLOCKED"}, result.text

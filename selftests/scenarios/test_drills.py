@@ -1,11 +1,14 @@
 """Tests that the drills and the restore (C, F6, W) give each scenario's verdicts."""
 
+import shutil
+
 import pytest
 
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load_scenario
-from selftests.scenarios.comparing import parametrize_scenarios, replay_and_compare
+from selftests.scenarios.comparing import compare, parametrize_scenarios, replay_and_compare
 from selftests.scenarios.conftest import SHORT
+from selftests.scenarios.replay import SCENARIOS, replay
 
 pytestmark = pytest.mark.thorough
 
@@ -36,6 +39,16 @@ def test_control_planes(path, reports_after_drills):
     run_drill(
         reports_after_drills, path, GATES_BY_SCENARIO.get(path.stem) or list_expected_gates(path)
     )
+
+
+@pytest.mark.parametrize(
+    ("name", "verdict"), [("no-transient-units", "UNKNOWN"), ("quorum-would-be-lost", "FAIL")]
+)
+def test_the_second_drill_refuses_to_start_in_a_run_of_its_own(name, verdict, reports_after_drills):
+    """In the scenario's own run, C.6 is BLOCKED because C.5 has not passed."""
+    scenario = shutil.copy(SCENARIOS / "drills" / f"{name}.yaml", reports_after_drills)
+    run = replay(reports_after_drills, scenario, "", "--gate=C.6", "--authorize=ops")
+    compare(run, lambda _key: {verdict})
 
 
 @parametrize_scenarios("restore")

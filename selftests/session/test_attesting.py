@@ -106,7 +106,7 @@ NAME_OPTIONS = ("operator", "authorize", "clear_latch", "release_lock")
 
 def options_with(option, value):
     """Return parsed options in which only this name option is set."""
-    return Namespace(**dict.fromkeys(NAME_OPTIONS) | {option: value})
+    return Namespace(lab=False, plan=False, **dict.fromkeys(NAME_OPTIONS) | {option: value})
 
 
 @pytest.mark.parametrize("option", NAME_OPTIONS)

@@ -59,10 +59,11 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
     announcement = result.text.partition("first change in ")[0]
     for text in (
         "lab is a real cluster. Ada authorizes C.5, C.6 until ",
-        "stop keepalived, <vip-owner>: systemctl stop keepalived.service",
-        "stop rke2-server, <target>: systemctl stop rke2-server.service",
-        "expected: at most one API outage of up to 12 s",
-        "undo: by this run; if it dies, by <target> itself within 200 s",
+        "on <vip-owner>: arm the undo, stop keepalived, start keepalived",
+        "on <target>: arm the undo, stop rke2-server, end its containers",
+        "expected  at most one API outage of up to 12 s",
+        "undo      by this run; if it dies, by a timer on <target> within 200 s",
+        "Point of no return: none.",
     ):
         assert text in announcement
 
@@ -117,11 +118,12 @@ def test_conditional_changes_are_announced_after_the_cleanup_stop_is_set(
     assert result.status == 2, result.text
     announcement = result.text.partition("first change in ")[0]
     for text in (
-        "expected: no undo: a deleted Secret cannot be restored",
-        "only, if its value is plaintext, and --authorize=NAME --scope=G.4 is given: take the lock",
-        ", delete an exposed Secret on the Kubernetes API",
-        "edit what Git manages, the Kubernetes API: PATCH /api/v1/namespaces/<namespace>/",
-        "undo, if it is not healed: restore what Git manages on the Kubernetes API",
+        "no undo a deleted Secret cannot be restored",
+        "NO RETURN only if its value is plaintext, and --authorize=NAME --scope=G.4 is given: on",
+        "is given: on the Kubernetes API: delete an exposed Secret",
+        "changes on the Kubernetes API: edit what Git manages",
+        "undo if it is not healed: on the Kubernetes API: restore what Git manages",
+        "Point of no return: the change marked NO RETURN in G.4.",
     ):
         assert text in " ".join(announcement.split()), announcement
     assert verdicts(tmp_path)["G.4"] == "FAIL"

@@ -43,8 +43,9 @@ def test_a_passed_phase_lists_the_drills_that_are_due(tmp_path):
     assert lines[4] == "  PASS  C.3  keepalived runs on 3 of 3, VIP on rke-cp01 only"
     assert re.fullmatch(
         r"UNAUTHORIZED  C.5, C.6  2 drills are still due before F6. 6 of 6 .* PASS in \d+ s.",
-        lines[-3],
+        lines[-4],
     )
+    assert lines[-3].endswith("(C.5); stops one server (C.6)")
     assert lines[-2].startswith("  next    pytest --gate=C.5,C.6 --authorize=NAME --lab")
 
 

@@ -1,6 +1,6 @@
 name: the operator's session has expired, and the manifest cannot be read
 phase: g
-expect: {G.5: UNKNOWN, G.9: DEFERRED, G.10: UNKNOWN}
+expect: {G.5: UNKNOWN, G.9: BLOCKED, G.10: UNKNOWN}
 faults:
   - gitops-logged-out:
 replies:

@@ -1,6 +1,6 @@
 name: beside the labelled Secret there is an empty one from `argocd repo add --password`
 phase: g
-expect: {G.5: FAIL, G.9: DEFERRED}
+expect: {G.5: FAIL, G.9: BLOCKED}
 objects:
   - kind: Secret
     namespace: argocd

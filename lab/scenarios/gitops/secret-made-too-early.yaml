@@ -1,6 +1,6 @@
 name: the credential was created before the encryption was checked
 phase: g
-expect: {G.3: UNKNOWN, G.9: DEFERRED}
+expect: {G.3: UNKNOWN, G.9: BLOCKED}
 objects:
   - kind: Secret
     namespace: argocd

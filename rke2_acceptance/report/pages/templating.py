@@ -29,6 +29,7 @@ from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.backup import describe_snapshot
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus, format_gate_names
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
+from rke2_acceptance.report.impact import describe_impact
 from rke2_acceptance.report.left_out import (
     describe_left_out,
     list_left_out_warnings,
@@ -276,6 +277,7 @@ def render_log_page(
         run=next((run for run in reversed(past.runs.values()) if run.start), None),
         done=done,
         step=step,
+        impact=describe_impact([step or ""]),
         rolls=rolls,
         open_roll=open_roll,
         is_complete=not (open_roll or log.open_restore)

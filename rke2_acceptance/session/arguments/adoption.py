@@ -15,6 +15,7 @@ from rke2_acceptance.inventory import document, values
 from rke2_acceptance.session.arguments.parsing import (
     clean_option_text,
     parse_required_text,
+    reject_placeholder,
     require_person_name,
 )
 from rke2_acceptance.session.order.attesting import create_statement
@@ -52,7 +53,7 @@ def parse_adopt_options(
                 "'f6=not done: NAME, reason'"
             )
         require_person_name(match[2] or f"{match[4]}:{match[5]}", "--adopt", has_colon=not match[2])
-        name, reference = (_reject_placeholder(group) for group in match.groups()[1:] if group)
+        name, reference = (_parse_statement_part(group) for group in match.groups()[1:] if group)
         for phase_name in match[1].split(","):
             phase = _parse_phase(phase_name.strip(), done=not match[2])
             if phase in declarations:
@@ -77,11 +78,10 @@ def parse_adopt_options(
     }
 
 
-def _reject_placeholder(text: str) -> str:
+def _parse_statement_part(text: str) -> str:
     """Return the cleaned text, or raise `UsageError` if it is a placeholder from the help."""
     cleaned = parse_required_text(text, "--adopt")
-    if cleaned.strip("<>\"'.").casefold() in _PLACEHOLDERS:
-        raise pytest.UsageError(f'--adopt: "{cleaned}" is a placeholder; replace it')
+    reject_placeholder(cleaned, "--adopt", _PLACEHOLDERS)
     return cleaned
 
 

@@ -12,6 +12,7 @@ from rke2_acceptance.messages.text import find_similar
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Container
 
 MAX_TEXT_LENGTH: Final = 1_000
 """The limit in characters. An attestation should refer to a document, not repeat it."""
@@ -71,8 +72,20 @@ def require_person_name(text: str, option_name: str, *, has_colon: bool) -> None
         )
 
 
+def reject_placeholder(text: str, option_name: str, placeholders: Container[str]) -> None:
+    """Raise `UsageError` if the text is one of these placeholders, which are lowercase."""
+    if text.strip(" <>\"'.${}").casefold() in placeholders:
+        raise pytest.UsageError(
+            f'{option_name}: "{text}" is a placeholder. Replace it, because the log records '
+            "permanently who said what."
+        )
+
+
 def normalize_name_options(option: argparse.Namespace) -> None:
-    """Validate the options that put a person's name in the log, and clean them in place."""
+    """Validate the options that put a person's name in the log, and clean them in place.
+
+    Only a rehearsal or a plan accepts the placeholder `NAME`, with which commands are printed.
+    """
     for name in ("operator", "authorize", "clear_latch", "release_lock"):
         if value := getattr(option, name):
             text = parse_required_text(value, format_option_name(name))
@@ -82,6 +95,8 @@ def normalize_name_options(option: argparse.Namespace) -> None:
             # Validate both parts of `NAME: reason`. The command itself requires that both exist.
             for part in filter(None, text.split(":", 1)):
                 parse_required_text(part, format_option_name(name))
+            if not (option.lab or option.plan):
+                reject_placeholder(text.partition(":")[0], format_option_name(name), {"name"})
             setattr(option, name, text)
 
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import platform
-import re
 import time
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.evidence import SampleFile
 from rke2_acceptance.applylog.record import LineKind
@@ -21,28 +20,18 @@ from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.notes import summarize_finding
-from rke2_acceptance.drills.placeholders import render_placeholders
-from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.drills.step import build_display_fields
 from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.messages.text import shorten
-from rke2_acceptance.queries.commands import KUBECTL, UNIT_KUBECTL
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding, Fix, format_findings, split_into_findings
 from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.requests import (
-    KUBERNETES,
-    HostCommand,
-    KubeChange,
-    format_kube_request,
-)
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.rolls.store import RollStore
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.live import DrillProgress
-from rke2_acceptance.transport.adaptation import adapt_command
 from rke2_acceptance.transport.copy_plan import FileCopy
 from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.file_transfer import FileCopier
@@ -54,14 +43,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.availability.samples import RecordSink
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import HostCommand
     from rke2_acceptance.session.commands.dry_run import PlanSection
     from rke2_acceptance.session.interrupts import SignalHandler
     from rke2_acceptance.session.output.live import LiveLine
     from rke2_acceptance.session.run_state import RunState
-
-_UNDO_TIMER_PATTERN = re.compile(r" --on-active=(?P<after>\d+)s ")
-_UNIT_COMMAND_SEPARATOR: Final = " -- "
-_MAX_COMMAND_LENGTH: Final = 100
 
 
 def count_down(live: LiveLine, cluster_name: str, seconds: float) -> None:
@@ -96,60 +82,11 @@ def _format_announcement(
     )
     yield f"{cluster.name} is a real cluster. {authorization.name} authorizes {scope}."
     yield f"This run by {authorization.operator} makes these changes:"
-    for section in plan:
-        if section.gate and section.gate.id in authorization.scope:
-            yield f"{section.key}  {section.gate.title}"
-            yield from (
-                f"  {render_placeholders(line)}" for line in _summarize_changes(section, cluster)
-            )
+    sections = [
+        section for section in plan if section.gate and section.gate.id in authorization.scope
+    ]
+    yield from format_summary(cluster, sections)
     yield f"{COMMAND.gates} --plan with the same selection shows every command."
-
-
-def _summarize_changes(section: PlanSection, cluster: Cluster) -> Iterator[str]:
-    """Yield lines for a gate's changes, its expected outages and its undo."""
-    for change in section.changes:
-        for host, command in _list_host_commands([change]):
-            if not _UNDO_TIMER_PATTERN.search(command):
-                text = adapt_command(cluster, host, _shorten_command(command))
-                yield f"{change.change}, {host}: {text}"
-    notes = (entry for entry in section.entries if isinstance(entry, PlanNote))
-    yield from (f"expected: {note.text}" for note in notes if note.outage)
-    yield from _describe_undo(section)
-    if not section.is_complete:
-        yield "further changes may follow, which depend on the results"
-
-
-def _shorten_command(command: str) -> str:
-    """Return a command for display, without its `systemd-run` wrapper and truncated."""
-    job = command.partition(_UNIT_COMMAND_SEPARATOR)[2] or command
-    for kubectl in (KUBECTL, UNIT_KUBECTL):
-        job = job.replace(kubectl, "kubectl")
-    return shorten(job, _MAX_COMMAND_LENGTH)
-
-
-def _describe_undo(section: PlanSection) -> Iterator[str]:
-    """Yield lines for a gate's undo timers and its conditional changes."""
-    for host, command in _list_host_commands(section.changes):
-        if timer := _UNDO_TIMER_PATTERN.search(command):
-            yield f"undo: by this run; if it dies, by {host} itself within {timer['after']} s"
-    conditions: dict[str, list[str]] = {}
-    for entry in section.entries:
-        if isinstance(entry, PlannedRequests) and entry.change and entry.only_if:
-            condition = f"{'undo' if entry.is_undo else 'only'}, if {entry.only_if}"
-            hosts = ", ".join(host for host, _ in _list_host_commands([entry]))
-            conditions.setdefault(condition, []).append(f"{entry.change} on {hosts}")
-    for condition, steps in conditions.items():
-        yield f"{condition}: {', '.join(steps)}"
-
-
-def _list_host_commands(entries: Iterable[PlannedRequests]) -> Iterator[tuple[str, str]]:
-    """Yield the host and the text of each command and Kubernetes change in the entries."""
-    for entry in entries:
-        for request in entry.requests:
-            if isinstance(request, HostCommand):
-                yield request.host, request.command
-            elif isinstance(request, KubeChange):
-                yield KUBERNETES, format_kube_request(request)
 
 
 @dataclass

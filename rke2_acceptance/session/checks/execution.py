@@ -53,6 +53,7 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
     admission.require_gates_passed(item, run)
     if check.needs_authorization:
         run.drills.require_no_latch(get_logged_key(item))
+        admission.require_no_earlier_failure(run, check)
         if run.drills.is_in_scope(check) and run.identity is None:
             run.identify_cluster()
         run.drills.require_authorized(check)

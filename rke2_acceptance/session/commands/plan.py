@@ -22,6 +22,7 @@ from rke2_acceptance.queries.requests import (
 from rke2_acceptance.report.left_out import format_left_out, format_left_out_lines, list_left_out
 from rke2_acceptance.sandbox.dry_run import DryRunSandbox
 from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
+from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
 from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
@@ -89,8 +90,29 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
         yield ""
         yield "custom checks: a plan does not run them, so their requests are not listed"
         yield from (f"  {key}" for key in checks)
+    yield from _format_authorization_summary(cluster, sections, items)
     yield ""
     yield format_total(sections)
+
+
+def _format_authorization_summary(
+    cluster: Cluster, sections: Sequence[PlanSection], items: Sequence[pytest.Item]
+) -> Iterator[str]:
+    """Yield the summary of everything in the plan that needs an authorization, if anything does."""
+    checks = (
+        PlanSection(item.stash[CUSTOM_CHECK], get_gate_key(item), is_complete=False)
+        for item in items
+        if CUSTOM_CHECK in item.stash
+    )
+    changing = [
+        section
+        for section in (*sections, *checks)
+        if section.gate and (section.gate.needs_authorization or section.gate.has_cleanup_stop)
+    ]
+    if changing:
+        yield ""
+        yield f"Summary: with --authorize, this run makes these changes to {cluster.name}."
+        yield from format_summary(cluster, changing)
 
 
 def _plan_run_kind(cluster: Cluster, kind: RunKind, function: str) -> PlanSection:

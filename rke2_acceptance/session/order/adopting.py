@@ -11,6 +11,7 @@ from rke2_acceptance.applylog.state.valid_records import was_measured
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.gates import Gate, list_gates
 from rke2_acceptance.report.advice import make_command_formatter
+from rke2_acceptance.report.impact import describe_drill_impact
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate, get_gate_key
 from rke2_acceptance.session.outcomes import NotRunError
@@ -75,7 +76,8 @@ def describe_remaining_drills(run: Run) -> list[str]:
     }
     return [
         f"the drill {gate.id} is not adopted, so phase {gate.phase.value} stays open until it has "
-        f"run: {format_command(f'--gate={gate.id}', '--authorize=NAME')}"
+        f"run; it {describe_drill_impact(gate)}: "
+        f"{format_command(f'--gate={gate.id}', '--authorize=NAME')}"
         for gate in drills.values()
         if gate.phase in phases
     ]

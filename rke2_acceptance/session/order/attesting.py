@@ -111,11 +111,13 @@ def require_drills_attestable(
         reference = _DATE.sub("", text).strip()
         has_reference = len(reference) >= _MIN_REFERENCE_LENGTH and any(map(str.isalnum, reference))
         if max(_find_dates(text), default=date.max) > log_start or not has_reference:
+            impact = get_gate(gate).impact
             raise _usage_error(
                 gate,
                 f"needs a date up to {log_start}, when this log began, and a reference\n"
                 f'  attest it:  --attest="{gate}=YYYY-MM-DD, where it is written down"\n'
-                f"  or run it:  --gate={gate} --authorize=NAME",
+                f"  or run it:  --gate={gate} --authorize=NAME"
+                + (f"\n  The drill {impact}." if impact else ""),
             )
 
 

@@ -44,7 +44,7 @@ _PLACEHOLDERS: Final = {
     "NODE": "the server",
     "PATH": "the token's file",
     "REASON": "your own reason",
-    "NAME": "the person who decides",
+    "NAME": "the person who authorizes the API's downtime",
 }
 
 

@@ -133,7 +133,9 @@ DRILLS = """
 
 def test_a_drill_that_started_and_did_not_pass_is_named_and_blocks_the_next(repository):
     repository.write(DRILLS)
-    output = repository.run("--gate=C.9,C.10,C.11,C.12", "--authorize=Ana", status=1)
+    # In a phase of the runbook, any gate that is UNKNOWN blocks the later drills of its run.
+    for gates in ("C.9", "C.10", "C.11,C.12"):
+        output = repository.run(f"--gate={gates}", "--authorize=Ana", status=1)
     assert "OSError: no array" in output
     assert list(repository.verdicts.values()) == ["UNKNOWN", "UNKNOWN", "UNKNOWN", "BLOCKED"]
     assert "the drill C.11 has started and has not passed" in output

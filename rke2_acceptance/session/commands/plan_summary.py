@@ -1,0 +1,182 @@
+"""The summary that ends a plan, and that is shown again before the first change of a run.
+
+It has what a person needs to know before authorizing the run, and omits the commands.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from itertools import groupby
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.drills.context import NO_UNDO
+from rke2_acceptance.drills.placeholders import render_placeholders
+from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
+from rke2_acceptance.messages.text import shorten
+from rke2_acceptance.queries.milestones import LOCKING, RESET
+from rke2_acceptance.queries.requests import KUBERNETES, HostCommand
+from rke2_acceptance.report.layout import wrap_text
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.session.commands.dry_run import PlanSection
+
+_UNDO_TIMER_PATTERN: Final = re.compile(r" --on-active=(?P<after>\d+)s ")
+_NO_UNDO_PREFIX: Final = f"{NO_UNDO}: "
+_NO_RETURN_LABEL: Final = "NO RETURN"
+_RESET_TITLE: Final = "reset etcd to the snapshot, which loses all later writes"
+_MAX_TITLE_LENGTH: Final = 200
+"""The title of a user's step can quote a whole script, which the listing above it shows."""
+
+_Row = tuple[str, str]
+"""A label, and the text that follows it."""
+
+
+@dataclass(slots=True)
+class _Change:
+    """A kind of change, and the hosts on which it is made."""
+
+    title: str
+    hosts: list[str]
+
+
+def format_summary(cluster: Cluster, sections: Sequence[PlanSection]) -> Iterator[str]:
+    """Yield each gate's changes in order, its downtime and its undo, and the point of no return."""
+    irreversible = []
+    unknown = []
+    for gate, group in groupby(sections, key=lambda section: section.gate):
+        assert gate is not None
+        # Only a user's plain drill runs once for each host, and its plan is the same for all.
+        section, *others = group
+        rows = list(_summarize_section(cluster, section))
+        if not rows:
+            continue
+        if others:
+            hosts = (other.key.rpartition("[")[2].removesuffix("]") for other in (section, *others))
+            rows.insert(0, ("hosts", f"one after the other: {', '.join(hosts)}"))
+        has_fixed_title = gate.short_title and "{" not in gate.short_title
+        title = gate.short_title if has_fixed_title else gate.title
+        yield from wrap_text(f"{gate.id}: ", to_single_line(title))
+        for label, text in rows:
+            yield from wrap_text(f"  {label:<10}", to_single_line(render_placeholders(text)))
+        if any(label == _NO_RETURN_LABEL for label, _ in rows):
+            irreversible.append(gate.id)
+        if not section.is_complete:
+            unknown.append(gate.id)
+    answers = []
+    if irreversible:
+        answers.append(f"the change marked {_NO_RETURN_LABEL} in {', '.join(irreversible)}")
+    if unknown:
+        answers.append(f"not known for {', '.join(unknown)}")
+    yield from wrap_text("Point of no return: ", f"{'; '.join(answers) or 'none'}.")
+
+
+def _summarize_section(cluster: Cluster, section: PlanSection) -> Iterator[_Row]:
+    """Yield the rows of one gate on one host, or none if it changes nothing."""
+    if section.refusal:
+        yield "REFUSED", section.refusal
+        return
+    notes = [entry for entry in section.entries if isinstance(entry, PlanNote)]
+    changed_hosts = {host for change in section.changes for host in _list_hosts(change)}
+    for note in notes:
+        if note.target and note.target not in changed_hosts:
+            yield "target", note.target
+    label = "changes"
+    undos = []
+    for (is_final, is_undo, condition), group in groupby(
+        _mark_irreversible_changes(section),
+        key=lambda pair: (pair[0], pair[1].is_undo, pair[1].only_if),
+    ):
+        text = _describe_changes(cluster, [entry for _, entry in group])
+        if is_undo:
+            undos.append(("undo", f"if {condition}: {text}"))
+            continue
+        if condition:
+            text = f"only if {condition}: {text}"
+        yield _NO_RETURN_LABEL if is_final else label, text
+        label = "then"
+    for note in notes:
+        if note.text.startswith(_NO_UNDO_PREFIX):
+            yield "no undo", note.text.removeprefix(_NO_UNDO_PREFIX)
+        elif note.outage:
+            yield "expected", note.text
+    yield from undos
+    yield from _describe_timers(cluster, section)
+    if not section.is_complete:
+        yield "unknown", "a plan cannot show all of its changes, their downtime or their undo"
+
+
+def _mark_irreversible_changes(section: PlanSection) -> Iterator[tuple[bool, PlannedRequests]]:
+    """Yield each change that is worth listing, after a flag that says whether it is irreversible.
+
+    That is true of etcd's reset, and of the change that follows a note that it has no undo.
+    """
+    unconditional_titles = {change.change for change in section.changes}
+    has_undo = True
+    for entry in section.entries:
+        if isinstance(entry, PlanNote):
+            has_undo = has_undo and not entry.text.startswith(_NO_UNDO_PREFIX)
+            continue
+        is_detail = entry.only_if and not entry.is_undo and entry.change in unconditional_titles
+        if entry.change and entry.change != LOCKING and not is_detail:
+            yield not has_undo or entry.change == RESET, entry
+            has_undo = True
+
+
+def _describe_changes(cluster: Cluster, entries: Iterable[PlannedRequests]) -> str:
+    """Return the changes in order, such as `on a: stop, start; on b, c: remove the database`."""
+    changes: list[_Change] = []
+    for entry in entries:
+        title = _RESET_TITLE if entry.change == RESET else str(entry.change)
+        for host in _list_hosts(entry):
+            _add_change(changes, shorten(title, _MAX_TITLE_LENGTH), host)
+    groups = groupby(changes, key=lambda change: _format_hosts(cluster, change.hosts))
+    return "; ".join(
+        f"on {hosts}: {', '.join(change.title for change in group)}" for hosts, group in groups
+    )
+
+
+def _add_change(changes: list[_Change], title: str, host: str) -> None:
+    """Append the change, or add its host to an equal one if that keeps the order on this host."""
+    for earlier in reversed(changes):
+        if earlier.title == title:
+            if host not in earlier.hosts:
+                earlier.hosts.append(host)
+            return
+        if host in earlier.hosts:
+            break
+    changes.append(_Change(title, [host]))
+
+
+def _describe_timers(cluster: Cluster, section: PlanSection) -> Iterator[_Row]:
+    """Yield a row that says which hosts undo the changes by themselves, and when."""
+    hosts_by_delay: dict[str, list[str]] = {}
+    for request in (request for change in section.changes for request in change.requests):
+        if isinstance(request, HostCommand) and (
+            timer := _UNDO_TIMER_PATTERN.search(request.command)
+        ):
+            hosts_by_delay.setdefault(timer["after"], []).append(request.host)
+    has_reset = any(entry.change == RESET for entry in section.changes)
+    deadline = " before the reset" if has_reset else ""
+    for delay, hosts in hosts_by_delay.items():
+        timers = f"a timer on {_format_hosts(cluster, hosts)}"
+        yield "undo", f"by this run; if it dies{deadline}, by {timers} within {delay} s"
+
+
+def _list_hosts(entry: PlannedRequests) -> list[str]:
+    """Return where the entry's requests are sent."""
+    return [
+        request.host if isinstance(request, HostCommand) else KUBERNETES
+        for request in entry.requests
+    ]
+
+
+def _format_hosts(cluster: Cluster, hosts: Sequence[str]) -> str:
+    """Return the hosts' names, or `all servers` if they are exactly those."""
+    names = dict.fromkeys(hosts)
+    servers = {node.name for node in cluster.control_planes}
+    return "all servers" if len(names) > 1 and names.keys() == servers else ", ".join(names)

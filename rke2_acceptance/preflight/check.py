@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from rke2_acceptance.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
-from rke2_acceptance.components.nodes.setting_keys import get_items
+from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
+from rke2_acceptance.components.etcd.etcd import Etcd
+from rke2_acceptance.components.nodes.setting_keys import get_items, get_value
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.components.nodes.start_rules.host_rules import check_host
 from rke2_acceptance.components.nodes.start_rules.node_password import check_password_not_empty
@@ -23,24 +26,38 @@ from rke2_acceptance.messages.text import format_first_names
 from rke2_acceptance.preflight import comparisons, join, registry
 from rke2_acceptance.preflight.curl import build_request
 from rke2_acceptance.preflight.machines import Machine, list_planned_requests, read_machine
-from rke2_acceptance.preflight.path_plan import PathHost
-from rke2_acceptance.preflight.paths import check_paths, plan_paths
+from rke2_acceptance.preflight.path_hosts import (
+    build_path_host,
+    doubt_other_interface,
+    link_to_blocked_paths,
+    list_untested_addresses,
+)
+from rke2_acceptance.preflight.path_plan import TCP, Port
+from rke2_acceptance.preflight.paths import check_paths, plan_paths, serialize_paths
+from rke2_acceptance.preflight.pod_network import (
+    PodNetwork,
+    build_chart_config_request,
+    describe_pod_network,
+    read_pod_network,
+)
 from rke2_acceptance.queries.context import collect_findings, node_cause
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.query import or_unknown, run_queries
-from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.queries.results import ParseError, Unknown
 from rke2_acceptance.rolls.releases import load_releases
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable, Iterator, Mapping
+    from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.preflight.machines import PreflightRequest
     from rke2_acceptance.queries.context import Context
+    from rke2_acceptance.queries.query import Query
     from rke2_acceptance.sandbox.dry_run import DryRunSandbox
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _CHECK: Final = "preflight"
-_ONE_ADDRESS: Final = "only the first address in `node-ip` is tested"
+_ADD_SSH: Final = "every named server joins another one; name a running server with --ssh SERVER"
+_DEFAULT_PORTS: Final = "the plugin's settings are not known, so {}'s default ports were tested"
 _PEER_AGENTS: Final = 2
 _MAX_LOGGED_FINDINGS: Final = 500
 
@@ -83,7 +100,10 @@ class Preflight:
         self._address_owners = comparisons.group_machines(self._machines, lambda host: host.address)
         self._first = comparisons.choose_first_server(servers)
         self._servers = sorted(filter(None, servers), key=lambda server: server is not self._first)
-        self._knows_all_servers = all(server and server.has_settings for server in servers)
+        self._joins_unnamed_cluster = bool(self._first and self._first.is_joining(self._first))
+        self._knows_all_servers = not self._joins_unnamed_cluster and all(
+            server and server.has_settings for server in servers
+        )
 
     def run(self) -> list[Finding]:
         """Return all findings."""
@@ -103,7 +123,10 @@ class Preflight:
         if len(checked) == len(self._ctx.cluster.nodes):
             tainted = comparisons.check_not_all_tainted(checked)
             findings += (finding.copy_with(code=f"{_CHECK}.{finding.code}") for finding in tainted)
-        findings += self._check_paths()
+        findings += self._check_pod_range(checked)
+        if self._joins_unnamed_cluster:
+            self._leave_out("the paths to the cluster's other nodes", _ADD_SSH)
+        findings = self._add_path_findings(findings)
         for (portion, reason), names in self._unchecked.items():
             self._leave_out(f"{portion} for {format_first_names(names, 6)}", reason)
         return findings
@@ -161,7 +184,10 @@ class Preflight:
         )
         yield from machine.errors
         # A first start may have failed although the unit runs, so no rule is relaxed for that.
-        yield from self._skip_unknown(machine.name, check_host(host, has_run=False))
+        findings = check_host(host, has_run=False)
+        if removal := (yield from self._check_membership(machine)):
+            findings = [finding for finding in findings if finding.code != "earlier-data"]
+        yield from self._skip_unknown(machine.name, [*findings, *removal])
         yield from comparisons.check_address_families(host)
         for finding in check_password_not_empty(machine.password):
             yield Finding(finding, code="invalid-file")
@@ -172,7 +198,7 @@ class Preflight:
         if not host.version:
             self._skip("the release", machine.name, "name it with --to=VERSION")
         if machine.has_settings:
-            yield from self._check_settings(machine)
+            yield from self._check_settings(machine, is_removed=bool(removal))
         elif not machine.errors:
             reason = "RKE2 is not set up yet; name its config.yaml with --node-config=HOST=FILE"
             self._skip("the settings and the join", machine.name, reason)
@@ -182,12 +208,33 @@ class Preflight:
         if machine.has_joined:
             return
         if machine.has_settings:
-            yield from check_settings_needs(self._ctx, machine.node, machine.startup)
+            yield from check_settings_needs(
+                self._ctx, machine.node, machine.startup, is_first_start=True
+            )
             yield from self._check_connections(machine)
         if self._find_api_server():
             yield from join.check_name_is_free(self._ctx.cluster, machine)
+        elif self._joins_unnamed_cluster:
+            self._skip("the node name", machine.name, _ADD_SSH)
 
-    def _check_settings(self, machine: Machine) -> Iterator[Finding]:
+    def _check_membership(self, machine: Machine) -> Query[list[Finding]]:
+        """Return a finding if a stopped server has the database of a member that was removed."""
+        members = None
+        if machine.resumes(self._first):
+            running = (server for server in self._servers if server.host.is_running)
+            if peer := next((server for server in running if server.host.runs_etcd), None):
+                result = yield or_unknown(self._ctx.query(Etcd).member_list.subquery(peer.node))
+                members = None if isinstance(result, Unknown) else result
+        elif not machine.has_tombstone:
+            return []
+        try:
+            findings = join.check_still_member(machine, members)
+            return list(self._skip_unknown(machine.name, findings))
+        except ParseError as error:
+            self._skip("the rule `etcd-member-removed`", machine.name, str(error))
+            return []
+
+    def _check_settings(self, machine: Machine, *, is_removed: bool) -> Iterator[Finding]:
         """Yield a finding for each setting that is invalid, or does not fit the first server."""
         first = self._first
         # A value that some releases accept is left to the rule that knows the release.
@@ -197,16 +244,22 @@ class Preflight:
         yield from check_ignored_keys(machine.node, machine.startup)
         if machine.host.is_server:
             yield from comparisons.check_range_families(machine)
+        if machine is first and not machine.has_joined:
+            yield from comparisons.check_datastore(machine, len(self._ctx.cluster.control_planes))
+        if get_value(machine.settings, "datastore-endpoint") and not machine.has_joined:
+            self._skip("the external datastore", machine.name, "it is not contacted")
         yield from join.check_no_proxy(self._ctx.cluster, machine, self._machines)
         if machine.is_joining(first):
             yield from join.check_url(self._ctx.cluster, machine, first)
-        elif machine.resumes(first):
+        elif machine.resumes(first) and not is_removed:
             observed = "it has no `server`, so it would found a new cluster if etcd has removed it"
             yield Finding(observed, code="server-url", level=Level.WARN)
         yield from comparisons.check_token_format(machine)
         if first is None or not first.has_settings:
             reason = "the first server's settings are not known"
             self._skip("the token and the shared settings", machine.name, reason)
+        elif self._joins_unnamed_cluster:
+            self._skip("the token and the shared settings", machine.name, _ADD_SSH)
         if first:
             yield from comparisons.check_tokens(machine, first)
         if first and first.has_settings and machine.host.is_server:
@@ -237,60 +290,89 @@ class Preflight:
         else:
             self._skip("the registry", machine.name, "the first server's settings are not known")
 
-    def _check_paths(self) -> Iterator[Finding]:
-        """Yield the findings about the paths between the machines."""
+    def _find_deciding_server(self) -> Machine | None:
+        """Return the server whose settings choose the network plugin and the pod range."""
+        servers = (server for server in self._servers if server.node.runs_api_server)
+        return next((server for server in servers if server.has_settings), None)
+
+    def _check_pod_range(self, checked: Sequence[Machine]) -> Iterator[Finding]:
+        """Yield a finding if a node that has yet to join may get no part of the pod range."""
+        server = self._find_deciding_server()
+        if server and not all(machine.has_joined for machine in checked):
+            node_count = len(self._ctx.cluster.with_skipped_nodes.nodes)
+            is_needed = node_count > 1 and self._pod_network.needs_node_ranges
+            for finding in comparisons.check_pod_range(server, node_count, is_needed=is_needed):
+                yield _locate(finding, server.name)
+
+    def _add_path_findings(self, findings: list[Finding]) -> list[Finding]:
+        """Test the paths, and return their findings with the others, which they may explain."""
         if len(self._results) == 1:
-            return
-        hosts = []
+            return findings
+        machines = []
         for machine in self._machines:
             if machine.address is None:
                 self._skip("the paths", machine.name, "the address is not known")
             elif self._address_owners[machine.name][1:]:
                 self._skip("the paths", machine.name, "another host has the same address")
             elif machine.identity.get("bash"):
-                hosts.append(PathHost(machine.node, machine.address, machine.is_checked))
-                if get_items(machine.settings, "node-ip")[1:]:
-                    self._skip("the paths of the second address", machine.name, _ONE_ADDRESS)
+                machines.append(machine)
             elif machine.is_checked:
                 finding = Finding(
                     "bash is not installed, so its paths cannot be tested",
                     hint=Fix("Install bash.", Effect.HARMLESS),
                     level=Level.UNKNOWN,
                 )
-                yield _locate(finding, machine.name)
+                findings = [*findings, _locate(finding, machine.name)]
             else:
                 self._skip("the paths", machine.name, "bash is not installed")
-        if not hosts[1:]:
-            return
-        cni, may_differ = self._choose_cni()
-        report = check_paths(self._ctx, hosts, cni, backend_may_differ=may_differ)
+        if not machines[1:]:
+            return findings
+        hosts = [build_path_host(machine) for machine in machines]
+        for machine, host in zip(machines, hosts, strict=True):
+            for portion, reason in list_untested_addresses(machine, host):
+                self._skip(portion, machine.name, reason)
+        report = check_paths(self._ctx, hosts, doubt_other_interface(self._pod_network, machines))
         self._ctx.facts.update(
             paths=report.tested_count,
             open_paths=report.open_count,
             untested_paths=report.total - report.tested_count,
+            addresses={host.node.name: str(host.address) for host in hosts},
+            path_results=serialize_paths(report, hosts),
         )
         for portion, reason in report.not_tested:
             self._leave_out(portion, reason)
-        yield from report.findings
+        return [*link_to_blocked_paths(findings, report, machines, hosts), *report.findings]
 
-    def _choose_cni(self) -> tuple[Cni, bool]:
-        """Return the network plugin, and whether it may use another backend than its default."""
+    @cached_property
+    def _pod_network(self) -> PodNetwork:
+        """Return the ports of the pod network, which are a guess unless the settings give them."""
         cluster = self._ctx.cluster
-        servers = (server for server in self._servers if server.node.runs_api_server)
-        server = next((server for server in servers if server.has_settings), None)
+        server = self._find_deciding_server()
+        is_runbook = cluster.has(Part.RUNBOOK_SITE)
         if server and server.host.cni in set(Cni):
-            return Cni(server.host.cni), any(map(_has_cni_chart_config, self._servers))
-        if cluster.sha256 or cluster.discovered:
+            query = read_pod_network(
+                self._ctx,
+                Cni(server.host.cni),
+                self._servers,
+                has_api=self._find_api_server() is not None,
+                ip_version=server.address.version if server.address else 4,
+            )
+            network = run_queries(self._ctx.client, {"network": query})["network"]
+            if f"rke2-{server.host.cni}" in get_items(server.settings, "disable"):
+                network = network.as_guess("the plugin's bundled chart is disabled")
+        elif cluster.sha256 or cluster.discovered:
+            network = describe_pod_network(cluster.network.cni)
             # The runbook installs Cilium with VXLAN.
-            is_prescribed = cluster.has(Part.RUNBOOK_SITE) and cluster.has(Part.CILIUM)
-            return cluster.network.cni, not is_prescribed
-        # Without settings, RKE2's default is the best guess.
-        return Cni.OTHER if server else Cni.CANAL, True
-
-
-def _has_cni_chart_config(server: Machine) -> bool:
-    """Return whether a manifest on the server may configure the network plugin's chart."""
-    return f"rke2-{server.host.cni}" in server.host.facts.outputs.get("charts", (0, ""))[1]
+            if network.ports and not (is_runbook and cluster.has(Part.CILIUM)):
+                network = network.as_guess(_DEFAULT_PORTS.format(network.cni.title()))
+        elif server:
+            network = describe_pod_network(Cni.OTHER)
+        else:
+            network = describe_pod_network(Cni.CANAL).as_guess(_DEFAULT_PORTS.format("Canal"))
+        if is_runbook and network.cni is Cni.CILIUM:
+            hubble = Port(TCP, HUBBLE_PORT, "Hubble's flows", is_required=False)
+            network = replace(network, ports=(*network.ports, hubble))
+        return network
 
 
 def _locate(finding: Finding, name: str) -> Finding:
@@ -331,4 +413,9 @@ def plan_preflight(sandbox: DryRunSandbox) -> None:
         planner.send([build_request(cluster, node.name, url, ["-I"]) for node in nodes])
     with planner.only_if("a server runs, and RKE2 does not run on the host"):
         planner.send(join.list_name_requests(cluster, make_placeholder("node-name")))
+    with planner.only_if("a stopped server has an etcd database, and another server runs"):
+        planner.add_note("`etcdctl member list` runs on the other server")
+    planner.add_note("the servers' manifests that have a HelmChartConfig are read")
+    with planner.only_if("a server runs, and its network plugin is one that RKE2 bundles"):
+        planner.send([build_chart_config_request(cluster, make_placeholder("chart"))])
     plan_paths(planner, cluster)

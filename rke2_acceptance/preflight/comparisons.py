@@ -6,10 +6,16 @@ import re
 from ipaddress import ip_interface
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
+from rke2_acceptance.components.nodes.setting_keys import (
+    get_component_flags,
+    get_items,
+    get_value,
+    is_enabled,
+)
 from rke2_acceptance.components.nodes.setting_values import (
     quote_value,
     reduce_value,
+    reveal_value,
     value_satisfies,
 )
 from rke2_acceptance.components.nodes.start_rules.identity import is_named_after_host
@@ -20,7 +26,8 @@ from rke2_acceptance.components.nodes.start_rules.shared_settings import (
 from rke2_acceptance.components.nodes.start_rules.tokens import check_token
 from rke2_acceptance.findings.repairs import Effect
 from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.messages.text import format_first_names
+from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE
+from rke2_acceptance.messages.text import format_count, format_first_names
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 
 if TYPE_CHECKING:
@@ -28,11 +35,17 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.components.nodes.start_rules.host import Host
     from rke2_acceptance.preflight.machines import Machine
+    from rke2_acceptance.rolls.version import Rke2Version
 
 _NAME_PART: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 # The name is also the value of the label kubernetes.io/hostname, which has at most 63 characters.
 _NODE_NAME: Final = re.compile(rf"(?=.{{1,63}}\Z){_NAME_PART}(\.{_NAME_PART})*")
 _MAX_KUBELET_SKEW: Final = 3
+_NODE_PREFIXES: Final = {4: 24, 6: 64}
+"""The default length of the prefix of each node's share of the pod range, by IP version."""
+_MAX_IPV6_NODE_BITS: Final = 16
+_SQLITE_SINCE: Final = {(1, 27): 15, (1, 28): 11, (1, 29): 6, (1, 30): 2}
+"""The first patch release of each minor version that can keep the cluster's data in SQLite."""
 
 
 def choose_first_server(servers: Sequence[Machine | None]) -> Machine | None:
@@ -181,6 +194,59 @@ def check_range_families(machine: Machine) -> Iterator[Finding]:
             code="address-family",
             hint=Fix(advice, Effect.HARMLESS),
         )
+
+
+def check_pod_range(server: Machine, node_count: int, *, is_needed: bool) -> Iterator[Finding]:
+    """Yield a finding if the controller manager cannot give each node a part of the pod range.
+
+    `is_needed` says whether the network plugin takes the pods' addresses from those parts.
+    """
+    flags = get_component_flags(server.settings, "kube-controller-manager-arg")
+    if reveal_value(flags.get("allocate-node-cidrs", "")) == "false":
+        return
+    for text in get_items(server.settings, "cluster-cidr") or [DEFAULT_POD_RANGE]:
+        try:
+            network = ip_interface(text).network
+            size = flags.get(f"node-cidr-mask-size-ipv{network.version}")
+            size = size or flags.get("node-cidr-mask-size")
+            prefix = int(reveal_value(size)) if size else _NODE_PREFIXES[network.version]
+        except ValueError:
+            # Another rule reports a malformed range.
+            continue
+        bits = min(prefix, network.max_prefixlen) - network.prefixlen
+        level = Level.FAIL
+        if bits < 0 or (network.version == 6 and bits > _MAX_IPV6_NODE_BITS):
+            problem = f"cannot be divided into a /{prefix} for each node"
+        elif 2**bits < node_count:
+            problem = f"has a /{prefix} for only {format_count(2**bits, 'node')} of {node_count}"
+            level = Level.FAIL if is_needed else Level.WARN
+        else:
+            continue
+        yield Finding(f"its `cluster-cidr`, {network}, {problem}", code="pod-range", level=level)
+
+
+def check_datastore(first: Machine, server_count: int) -> Iterator[Finding]:
+    """Yield a finding if the first server would found the cluster without etcd, on SQLite."""
+    settings = first.settings
+    has_other_store = get_value(settings, "server") or get_value(settings, "datastore-endpoint")
+    if has_other_store or not is_enabled(settings, "disable-etcd"):
+        return
+    version = first.host.version
+    level = Level.FAIL
+    if version and not _supports_sqlite(version):
+        result = f"which {version} refuses"
+    elif server_count > 1:
+        result = "so it would keep the cluster's data in SQLite, which no other server can join"
+    else:
+        result = "so it would use the experimental SQLite, without snapshots or further servers"
+        level = Level.WARN
+    yield Finding(f"it has `disable-etcd` but no `server`, {result}", code="no-etcd", level=level)
+
+
+def _supports_sqlite(version: Rke2Version) -> bool:
+    """Return whether this release starts with `disable-etcd` and without `server`."""
+    minor = (version.major, version.minor)
+    return minor >= min(_SQLITE_SINCE) and version.patch >= _SQLITE_SINCE.get(minor, 0)
 
 
 def check_same_settings(machine: Machine, servers: Sequence[Machine]) -> Iterator[Finding]:

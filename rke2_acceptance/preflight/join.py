@@ -33,6 +33,7 @@ from rke2_acceptance.rolls.version import Rke2Version
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
 
+    from rke2_acceptance.components.etcd.etcd import MemberList
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.preflight.curl import Response
     from rke2_acceptance.preflight.machines import Machine
@@ -221,6 +222,28 @@ def check_no_proxy(
             code="no-proxy",
             level=Level.WARN,
         )
+
+
+def check_still_member(machine: Machine, members: MemberList | None) -> Iterator[Finding]:
+    """Yield a finding if etcd has removed the member whose database the stopped server has."""
+    if not machine.has_tombstone:
+        if members is None:
+            reason = "the members of the running etcd could not be read"
+            yield Finding(reason, code="etcd-member-removed", level=Level.UNKNOWN)
+            return
+        addresses = {str(address.ip) for address in machine.host.facts.addresses}
+        name = reveal_value(get_node_name(machine))
+        for member in members.members:
+            has_address = any(split_url(url)[0] in addresses for url in member.peer_urls)
+            if has_address or (name and member.name.rpartition("-")[0] == name):
+                return
+    # With a tombstone, RKE2 moves the database aside by itself and joins through `server`.
+    will_rejoin = machine.has_tombstone and bool(get_value(machine.settings, "server"))
+    yield Finding(
+        "etcd has removed its member, so its database cannot be used again",
+        code="etcd-member-removed",
+        level=Level.WARN if will_rejoin else Level.FAIL,
+    )
 
 
 def list_name_requests(cluster: Cluster, name: str) -> list[KubeGet]:

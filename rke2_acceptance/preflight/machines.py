@@ -21,7 +21,7 @@ from rke2_acceptance.components.nodes.private_files import (
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import reveal_value
 from rke2_acceptance.components.nodes.start_rules.host import Host
-from rke2_acceptance.components.nodes.start_rules.host_facts import ETCD_LOG, Hosts
+from rke2_acceptance.components.nodes.start_rules.host_facts import ETCD_LOG, ETCD_TOMBSTONE, Hosts
 from rke2_acceptance.components.nodes.start_rules.node_password import PASSWORD_PATH
 from rke2_acceptance.components.nodes.startup import (
     Startup,
@@ -137,6 +137,13 @@ class Machine:
                 return False
         return self.host.is_running
 
+    @property
+    def has_tombstone(self) -> bool:
+        """Return whether it is stopped, and has learned that etcd has removed its member."""
+        with suppress(ParseError):
+            return not self.has_joined and bool(self.host.facts.find_paths(f"*/{ETCD_TOMBSTONE}"))
+        return False
+
     def is_joining(self, first: Machine | None) -> bool:
         """Return whether it has yet to join through `server`, and does not found the cluster."""
         if self.has_joined:
@@ -153,6 +160,15 @@ class Machine:
             if self.host.facts.find_paths(f"*/{ETCD_LOG}"):
                 return bool(self.ca_hash) and self.ca_hash == first.ca_hash
         return False
+
+    @property
+    def public_addresses(self) -> list[IpAddress]:
+        """Return its `advertise-address` and `node-external-ip`. A server advertises the first."""
+        addresses = []
+        for key in ("advertise-address", "node-external-ip"):
+            with suppress(ValueError):
+                addresses += map(ip_address, get_items(self.settings, key))
+        return [address for address in dict.fromkeys(addresses) if not address.is_unspecified]
 
     @cached_property
     def address(self) -> IpAddress | None:

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.messages.text import format_count, join_abbreviated
+from rke2_acceptance.findings.repairs import Effect
+from rke2_acceptance.messages.text import format_count, format_first_names, join_abbreviated
 from rke2_acceptance.preflight.path_plan import TCP, UDP
 from rke2_acceptance.preflight.path_search import NO_REPLY, Status
-from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.host.tcp import TcpResult
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from rke2_acceptance.preflight.path_plan import Path, Port
+    from rke2_acceptance.inventory.access import IpAddress
+    from rke2_acceptance.preflight.path_plan import Path, PathHost, Port
     from rke2_acceptance.preflight.path_search import Outcome
 
 _MAX_LISTED_TARGETS: Final = 4
+_MAX_LISTED_ADDRESSES: Final = 6
 _EVIDENCE: Final[Mapping[str, str]] = {
     TCP: "connections are refused by a firewall, since the target never receives them",
     UDP: "datagrams are sent, but the target never receives them",
@@ -26,9 +29,18 @@ _EVIDENCE: Final[Mapping[str, str]] = {
 }
 
 
-def build_findings(outcomes: Mapping[Path, Outcome]) -> list[Finding]:
-    """Return the findings for the paths that are blocked, limited in size or undecided."""
-    findings = [_describe_blocked(paths, outcomes) for paths in _group_by_rule(outcomes)]
+def build_findings(
+    outcomes: Mapping[Path, Outcome], hosts: Mapping[str, PathHost]
+) -> tuple[list[Finding], dict[Path, Finding]]:
+    """Return the findings for the paths that are blocked, limited in size or undecided.
+
+    The second result has the finding for each path whose port is blocked.
+    """
+    findings = []
+    explanations: dict[Path, Finding] = {}
+    for paths in _group_by_rule(outcomes):
+        findings.append(_describe_blocked(paths, outcomes, hosts))
+        explanations |= dict.fromkeys(paths, findings[-1])
     too_large = []
     limited = []
     unknown: dict[str, list[Path]] = {}
@@ -49,7 +61,8 @@ def build_findings(outcomes: Mapping[Path, Outcome]) -> list[Finding]:
         findings.append(_describe_mtu(too_large))
     if limited:
         findings.append(_describe_mtu(limited, min(outcomes[path].mtu for path in limited)))
-    return findings + [_describe_unknown(paths, reason) for reason, paths in unknown.items()]
+    findings += (_describe_unknown(paths, reason) for reason, paths in unknown.items())
+    return findings, explanations
 
 
 def _group_by_rule(outcomes: Mapping[Path, Outcome]) -> list[list[Path]]:
@@ -79,17 +92,34 @@ def _group_by_rule(outcomes: Mapping[Path, Outcome]) -> list[list[Path]]:
     return groups
 
 
-def _describe_blocked(paths: Sequence[Path], outcomes: Mapping[Path, Outcome]) -> Finding:
+def _describe_blocked(
+    paths: Sequence[Path], outcomes: Mapping[Path, Outcome], hosts: Mapping[str, PathHost]
+) -> Finding:
     """Return the finding for the paths that one rule seems to block."""
     ports = sorted({path.port for path in paths})
-    numbers = ", ".join(map(str, ports))
-    purposes = [f"{port} ({port.purpose})" for port in ports]
-    subject = f"{numbers} are" if ports[1:] else f"{purposes[0]} is"
+    numbers = format_ports(paths)
+    purposes = list(dict.fromkeys(f"{port} ({port.purpose})" for port in ports))
+    subject = f"{numbers} are" if purposes[1:] else f"{purposes[0]} is"
     reasons = dict.fromkeys(outcomes[path].reason or path.port.protocol for path in paths)
-    details = [f"needed: {', '.join(purposes)}"] if ports[1:] else []
+    addresses = {f"{path.target} at {hosts[path.target].get_address(path.port)}" for path in paths}
+    details = [f"needed: {', '.join(purposes)}"] if purposes[1:] else []
+    details.append(f"tested: {format_first_names(sorted(addresses), _MAX_LISTED_ADDRESSES)}")
     details += [_EVIDENCE.get(reason, reason) for reason in reasons]
-    if any(port.protocol == UDP and not port.is_required for port in ports):
-        details.append("the plugin's settings may choose another backend, with another port")
+    allow = (
+        f"allow {numbers} in the firewalls of these hosts, and in any firewall or security group "
+        "between them"
+    )
+    fix = [allow]
+    if any(port.is_advertised for port in ports):
+        details.append("nodes connect to a server's `advertise-address` or `node-external-ip`")
+    elif better := find_other_addresses(paths, hosts):
+        changes = [f"`node-ip: {address}` on {name}" for name, address in better.items()]
+        move = (
+            "these hosts share another network; if the cluster should use that one, set "
+            f"{format_first_names(changes, _MAX_LISTED_ADDRESSES)}, and use that network in "
+            "`server` and for the network plugin's interface"
+        )
+        fix = [move, f"otherwise {allow}, for the nodes' addresses only"]
     first = paths[0]
     return _build_finding(
         f"{subject} blocked",
@@ -98,9 +128,27 @@ def _describe_blocked(paths: Sequence[Path], outcomes: Mapping[Path, Outcome]) -
         level=Level.FAIL if any(port.is_required for port in ports) else Level.WARN,
         details=details,
         diagnose=[f"on {name}: sudo nft list ruleset" for name in (first.target, first.source)],
-        fix=f"allow {numbers} in the firewalls of these hosts, and in any firewall or security "
-        "group between them",
+        fix=fix,
     )
+
+
+def find_other_addresses(
+    paths: Iterable[Path], hosts: Mapping[str, PathHost]
+) -> dict[str, IpAddress]:
+    """Return the `node-ip` with which each host of the paths would use a network that all share.
+
+    The result is empty if there is no such network, or if an address that is fixed would change.
+    """
+    names = sorted({name for path in paths for name in (path.source, path.target)})
+    for network in hosts[names[0]].networks:
+        addresses = {
+            name: hosts[name].networks[network] for name in names if network in hosts[name].networks
+        }
+        changes = {name: new for name, new in addresses.items() if new != hosts[name].address}
+        is_shared = len(set(addresses.values())) == len(names)
+        if is_shared and changes and not any(hosts[name].is_address_fixed for name in changes):
+            return changes
+    return {}
 
 
 def _describe_mtu(paths: Sequence[Path], reported_mtu: int = 0) -> Finding:
@@ -116,15 +164,14 @@ def _describe_mtu(paths: Sequence[Path], reported_mtu: int = 0) -> Finding:
         level=Level.WARN if reported_mtu else Level.FAIL,
         details=[f"tested on {paths[0].port} ({paths[0].port.purpose})"],
         diagnose=[f"on {name}: ip link show" for name in (paths[0].source, paths[0].target)],
-        fix="raise the MTU of the network between these hosts, or lower that of their interfaces",
+        fix=["raise the MTU of the network between these hosts, or lower that of their interfaces"],
     )
 
 
 def _describe_unknown(paths: Sequence[Path], reason: str) -> Finding:
     """Return the finding for paths that could not be judged for the same reason."""
-    numbers = ", ".join(map(str, sorted({path.port for path in paths})))
     return _build_finding(
-        f"{numbers} could not be tested",
+        f"{format_ports(paths)} could not be tested",
         paths,
         code="preflight.path-unknown",
         level=Level.UNKNOWN,
@@ -141,7 +188,7 @@ def _build_finding(
     level: Level,
     details: Sequence[str],
     diagnose: Sequence[str],
-    fix: str = "",
+    fix: Sequence[str] = (),
 ) -> Finding:
     """Return a finding that names the hosts of the paths, and has a card of its own."""
     sources: dict[str, set[str]] = {}
@@ -167,8 +214,13 @@ def _build_finding(
         level=level,
         details=details,
         diagnose=diagnose,
-        fix=[fix] if fix else [],
+        fix=[Fix(step, Effect.HARMLESS) for step in fix],
     )
+
+
+def format_ports(paths: Iterable[Path]) -> str:
+    """Return the protocol and the number of each port of the paths, in order."""
+    return ", ".join(dict.fromkeys(map(str, sorted(path.port for path in paths))))
 
 
 def format_hosts(names: Iterable[str]) -> str:

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
 from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.parts import Cni
-from rke2_acceptance.network.hosts import get_default_backend
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
+    from ipaddress import IPv4Network, IPv6Network
 
     from rke2_acceptance.inventory.access import IpAddress
     from rke2_acceptance.inventory.cluster import Node
@@ -25,22 +23,43 @@ UDP: Final = "UDP"
 class PathHost:
     """A machine, with the address that RKE2 will use on it.
 
-    `is_checked` is false for a member of the cluster that is only the peer of a joining node.
+    Attributes:
+        is_checked: False for a member of the cluster that is only the peer of a joining node.
+        advertised: Another of its own addresses, at which a server tells the nodes to reach it.
+        subnet: The subnet of `address`, if it is known.
+        networks: Its own address in each network that it reaches without its default route.
+        is_address_fixed: Whether `address` comes from `node-ip`, or the cluster already uses it.
     """
 
     node: Node
     address: IpAddress
     is_checked: bool = True
+    advertised: IpAddress | None = None
+    subnet: IPv4Network | IPv6Network | None = None
+    networks: Mapping[IPv4Network | IPv6Network, IpAddress] = field(default_factory=dict)
+    is_address_fixed: bool = True
+
+    def get_address(self, port: Port) -> IpAddress:
+        """Return the address at which other nodes use one of its ports."""
+        return self.advertised if port.is_advertised and self.advertised else self.address
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Port:
-    """A port and its purpose. A node cannot join or carry pod traffic without a required one."""
+    """A port and its purpose.
+
+    Attributes:
+        is_required: Whether a node cannot join or carry pod traffic without it.
+        is_between_subnets: Whether only nodes in different subnets use it.
+        is_advertised: Whether it is on the target's advertised address instead of its usual one.
+    """
 
     protocol: str
     number: int
     purpose: str
     is_required: bool = True
+    is_between_subnets: bool = False
+    is_advertised: bool = False
 
     def __str__(self) -> str:
         return f"{self.protocol} {self.number}"
@@ -56,21 +75,15 @@ class Path:
     size: int = 0
 
 
-def plan_paths_between(
-    hosts: Sequence[PathHost],
-    cni: Cni,
-    *,
-    backend_may_differ: bool = False,
-    has_hubble: bool = False,
-) -> list[Path]:
+def plan_paths_between(hosts: Sequence[PathHost], pod_ports: Sequence[Port]) -> list[Path]:
     """Return the paths to test. Each agent is paired with the servers and with two other agents."""
-    shared_ports = _list_shared_ports(cni, is_required=not backend_may_differ)
-    if has_hubble:
-        shared_ports.append(Port(TCP, HUBBLE_PORT, "Hubble's flows", is_required=False))
+    kubelet = Port(TCP, 10250, "the kubelet's metrics", is_required=False)
     paths = []
     for source, target in _list_pairs(hosts):
         if source.is_checked or target.is_checked:
-            ports = [*_list_server_ports(source.node, target.node), *shared_ports]
+            shares_subnet = source.subnet is not None and source.subnet == target.subnet
+            ports = [*_list_server_ports(source.node, target), kubelet]
+            ports += (port for port in pod_ports if not (port.is_between_subnets and shares_subnet))
             paths += [Path(source.node.name, target.node.name, port) for port in ports]
     return paths
 
@@ -85,28 +98,18 @@ def _list_pairs(hosts: Sequence[PathHost]) -> list[tuple[PathHost, PathHost]]:
     return [(hosts[source], hosts[target]) for source, target in sorted(pairs) if source != target]
 
 
-def _list_server_ports(source: Node, target: Node) -> list[Port]:
-    """Return the ports of the control plane that one node uses on another."""
+def _list_server_ports(source: Node, host: PathHost) -> list[Port]:
+    """Return the ports of the control plane that a node uses on another host."""
+    target = host.node
     ports = []
     if target.role is Role.CONTROL_PLANE:
         ports.append(Port(TCP, 9345, "RKE2's supervisor"))
     if target.runs_api_server:
         ports.append(Port(TCP, 6443, "the Kubernetes API"))
+    if host.advertised:
+        ports += [replace(port, is_advertised=True) for port in ports]
     if target.runs_etcd and source.role is Role.CONTROL_PLANE:
         ports.append(Port(TCP, 2379, "etcd's clients"))
     if target.runs_etcd and source.runs_etcd:
         ports.append(Port(TCP, 2380, "etcd's peers"))
-    return ports
-
-
-def _list_shared_ports(cni: Cni, *, is_required: bool) -> list[Port]:
-    """Return the ports that every node uses on every other."""
-    ports = [Port(TCP, 10250, "the kubelet's metrics", is_required=False)]
-    backend = get_default_backend(cni)
-    if backend and backend.port:
-        ports.append(Port(UDP, backend.port, f"{cni.title()}'s VXLAN tunnel", is_required))
-    if cni is Cni.CALICO:
-        ports.append(Port(TCP, 5473, "Calico's Typha", is_required))
-    if cni is Cni.CILIUM:
-        ports.append(Port(TCP, 4240, "Cilium's health checks", is_required=False))
     return ports

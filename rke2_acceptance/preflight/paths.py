@@ -9,10 +9,10 @@ from statistics import mean
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.preflight import path_probes
-from rke2_acceptance.preflight.path_findings import build_findings, format_hosts
-from rke2_acceptance.preflight.path_plan import TCP, UDP, Path, PathHost, plan_paths_between
+from rke2_acceptance.preflight.path_findings import build_findings, format_hosts, format_ports
+from rke2_acceptance.preflight.path_plan import TCP, UDP, Path, PathHost, Port, plan_paths_between
 from rke2_acceptance.preflight.path_search import BURST_SIZES, Outcome, Sample, Status, search_ports
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level, split_into_findings
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.preflight.path_probes import Interface, Reading
     from rke2_acceptance.preflight.path_search import Burst
+    from rke2_acceptance.preflight.pod_network import PodNetwork
     from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.query import Query
 
@@ -43,41 +44,83 @@ _BURSTS_SECONDS: Final = 60
 
 @dataclass(frozen=True, slots=True)
 class PathReport:
-    """The findings, each portion that was not tested with the reason, and the numbers of paths."""
+    """The result of the test.
+
+    Attributes:
+        not_tested: Each portion that was not tested, with the reason.
+        outcomes: The outcome of each planned path, or None if it was not tested.
+        explanations: The finding about each path whose port is blocked.
+    """
 
     findings: tuple[Finding, ...]
     not_tested: tuple[tuple[str, str], ...]
-    open_count: int
-    tested_count: int
-    total: int
+    outcomes: Mapping[Path, Outcome | None]
+    explanations: Mapping[Path, Finding]
+
+    @property
+    def total(self) -> int:
+        """Return the number of planned paths."""
+        return len(self.outcomes)
+
+    @property
+    def tested_count(self) -> int:
+        """Return the number of paths that were tested."""
+        return sum(outcome is not None for outcome in self.outcomes.values())
+
+    @property
+    def open_count(self) -> int:
+        """Return the number of open paths."""
+        tested = filter(None, self.outcomes.values())
+        return sum(outcome.status is Status.OPEN for outcome in tested)
 
 
-def check_paths(
-    ctx: Context, hosts: Sequence[PathHost], cni: Cni, *, backend_may_differ: bool = False
-) -> PathReport:
+def check_paths(ctx: Context, hosts: Sequence[PathHost], network: PodNetwork) -> PathReport:
     """Test the paths that RKE2 needs between the hosts. This must not run speculatively.
 
     Args:
         ctx: Provides the client and the limits.
         hosts: The machines to check, and the members of the cluster that they will join.
-        cni: The network plugin, which determines the ports of the pod network.
-        backend_may_differ: Whether the plugin's ports may not be the default ones.
+        network: The ports of the pod network.
     """
-    if not hosts[1:]:
-        return PathReport((), (), 0, 0, 0)
     test = _PathTest(ctx, hosts)
     usable = test.inspect()
-    has_hubble = cni is Cni.CILIUM and ctx.cluster.has(Part.RUNBOOK_SITE)
-    paths = plan_paths_between(
-        usable, cni, backend_may_differ=backend_may_differ, has_hubble=has_hubble
-    )
-    test.note_tunnel_limits(cni)
-    outcomes = test.run(paths)
-    open_count = sum(outcome.status is Status.OPEN for outcome in outcomes.values())
-    findings = [*build_findings(outcomes), *test.failures]
+    test.note_tunnel_limits(network)
+    paths = plan_paths_between(hosts, network.ports)
+    outcomes = test.run([path for path in paths if {path.source, path.target} <= usable])
+    findings, explanations = build_findings(outcomes, {host.node.name: host for host in hosts})
+    by_path = {replace(path, size=0): outcome for path, outcome in outcomes.items()}
     return PathReport(
-        tuple(findings), tuple(test.not_tested), open_count, len(outcomes), len(paths)
+        (*findings, *test.failures),
+        tuple(test.not_tested),
+        {path: by_path.get(path) for path in paths},
+        explanations,
     )
+
+
+def serialize_paths(report: PathReport, hosts: Sequence[PathHost]) -> list[dict[str, object]]:
+    """Return the paths as the log stores them. Senders with the same result share a row."""
+    by_name = {host.node.name: host for host in hosts}
+    sources: dict[tuple[str, Port, str, str], list[str]] = {}
+    for path, outcome in report.outcomes.items():
+        status = outcome.status.value if outcome else "not tested"
+        reason = str(outcome.reason) if outcome else ""
+        if status == Status.BLOCKED and path not in report.explanations:
+            reason = "full-sized packets are lost"
+        sources.setdefault((path.target, path.port, status, reason), []).append(path.source)
+    return [
+        {
+            "sources": names,
+            "target": target,
+            "address": str(by_name[target].get_address(port)),
+            "protocol": port.protocol,
+            "port": port.number,
+            "purpose": port.purpose,
+            "required": port.is_required,
+            "status": status,
+            "reason": reason,
+        }
+        for (target, port, status, reason), names in sources.items()
+    ]
 
 
 def plan_paths(planner: PlanningClient, cluster: Cluster) -> None:
@@ -106,26 +149,26 @@ class _PathTest:
         self.failures: list[Finding] = []
         self.not_tested: list[tuple[str, str]] = []
 
-    def inspect(self) -> list[PathHost]:
-        """Read the hosts' interfaces and ports, and return the hosts whose paths can be tested."""
+    def inspect(self) -> set[str]:
+        """Read the hosts' interfaces and ports, and name the hosts whose paths can be tested."""
         interfaces = self._run_on_hosts({name: self._read_interface(name) for name in self._hosts})
         self._interfaces = {name: interface for name, interface in interfaces.items() if interface}
         strangers = interfaces.keys() - self._interfaces.keys()
         self._leave_out(
             "the paths of", strangers, "the node's address is on none of its interfaces"
         )
-        return [self._hosts[name] for name in self._interfaces]
+        return set(self._interfaces)
 
-    def note_tunnel_limits(self, cni: Cni) -> None:
+    def note_tunnel_limits(self, network: PodNetwork) -> None:
         """Record the tunnels whose port, MTU or addresses are not known."""
-        if cni is Cni.OTHER:
-            self.not_tested.append(("the pod network's paths", "its plugin's ports are not known"))
+        if network.doubt:
+            self.not_tested.append(("the pod network's paths", network.doubt))
         self._leave_out(
             "the MTU of",
             (name for name, link in self._interfaces.items() if link.mtu > _MAX_MTU),
             "the node's address is on the loopback interface",
         )
-        if cni in {Cni.CANAL, Cni.FLANNEL}:
+        if network.cni in {Cni.CANAL, Cni.FLANNEL} and network.ports and not network.interface:
             self._leave_out(
                 "the tunnel on the default route of",
                 (name for name, link in self._interfaces.items() if not link.has_default_route),
@@ -151,7 +194,7 @@ class _PathTest:
                 groups.setdefault((path.target, protocol), []).append(replace(path, size=size))
         self._leave_out("some paths to", mixed, "the nodes' addresses are of different IP versions")
         self._leave_out(
-            "the tunnel to",
+            f"the tunnel ({format_ports(in_use[UDP])}) to",
             (path.target for path in in_use[UDP]),
             "its port is in use, as on a running node; `rke2-acceptance network` tests it",
         )
@@ -175,7 +218,7 @@ class _PathTest:
         for _ in range(2):
             targets: dict[str, dict[str, Path]] = {}
             for path in paths:
-                address = f"{self._hosts[path.target].address}/{path.port.number}"
+                address = f"{self._hosts[path.target].get_address(path.port)}/{path.port.number}"
                 targets.setdefault(path.source, {})[address] = path
             probes = {name: probe(name, list(targets[name]), _PROBE_SECONDS) for name in targets}
             paths = []
@@ -241,7 +284,8 @@ class _PathTest:
         planned: dict[str, dict[str, Path]] = {}
         for paths, count in trials:
             for path in paths:
-                argument = path_probes.format_burst(path, self._hosts[path.target].address, count)
+                address = self._hosts[path.target].get_address(path.port)
+                argument = path_probes.format_burst(path, address, count)
                 planned.setdefault(path.source, {})[argument] = path
         commands = {name: path_probes.build_bursts_command(planned[name]) for name in planned}
         parse = path_probes.parse_bursts

@@ -1,11 +1,13 @@
-"""Describes machines without a lab, and applies all rules of `preflight` but those of paths."""
+"""Describes machines without a lab, and applies the rules of `preflight` to them."""
 
 import base64
 import hashlib
 import json
 import re
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from textwrap import indent
 from unittest.mock import patch
 
 from rke2_acceptance.components.nodes.private_files import PrivateFile
@@ -26,6 +28,7 @@ from rke2_acceptance.preflight.machines import (
 from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse
 from rke2_acceptance.rolls.version import Rke2Version
+from selftests.components.nodes.stock_hosts import addresses
 
 CONFIG = "/etc/rancher/rke2/config.yaml"
 PASSWORD = "a-shared-join-secret"
@@ -49,6 +52,23 @@ CA = make_certificate(b"the cluster's CA")
 OTHER_CA = make_certificate(b"the CA of an older cluster")
 
 
+MANIFEST = "/var/lib/rancher/rke2/server/manifests/network.yaml"
+
+
+def make_chart_config(cni, values):
+    """Return the manifest of a HelmChartConfig with these values."""
+    return (
+        "apiVersion: helm.cattle.io/v1\nkind: HelmChartConfig\n"
+        f"metadata:\n  name: rke2-{cni}\n  namespace: kube-system\n"
+        f"spec:\n  valuesContent: |-\n{indent(values, '    ')}\n"
+    )
+
+
+def list_manifests(*paths):
+    """Return the facts of a server whose manifests at these paths have a HelmChartConfig."""
+    return {"chart-configs": "\n".join(f"{path}:HelmChartConfig" for path in paths)}
+
+
 def answer(body, status=200):
     """Return what curl gives for a response."""
     return 0, f"{body}\n{status}", ""
@@ -67,25 +87,27 @@ def _format_unit(name, states):
 def describe(name, config=None, *, state="installed", version="v1.36.3+rke2r1", **changes):
     """Return a sound machine. `server-1` has 192.0.2.1, and `agent-1` has 192.0.2.101.
 
-    The changes are `units`, `facts`, `host_name`, `has_ipv6` and any fields of `Machine`.
+    The changes are `interfaces`, `units`, `facts`, `host_name`, `has_ipv6` and any fields of
+    `Machine`.
     """
     is_server = name.startswith("server")
     node = Node(name, name, Role.CONTROL_PLANE if is_server else Role.WORKER)
     address = f"192.0.2.{int(name[-1]) + (0 if is_server else 100)}"
     units = {"rke2-server" if is_server else "rke2-agent": state, **changes.pop("units", {})}
-    link = {"ifname": "eth0", "addr_info": [{"local": address, "prefixlen": 24, "scope": "global"}]}
+    interfaces = changes.pop("interfaces", {"eth0": f"{address}/24"})
     has_ipv6 = changes.pop("has_ipv6", False)
     default_routes = json.dumps([{"dst": "default", "dev": "eth0"}])
     if has_ipv6:
-        link["addr_info"].append({"local": "2001:db8::1", "prefixlen": 64, "scope": "global"})
+        interfaces = interfaces | {"eth0": f"{interfaces['eth0']} 2001:db8::1/64"}
     outputs = {
         "units": "\n\n".join(_format_unit(unit, units) for unit in _UNITS),
-        "addresses": json.dumps([link]),
+        "addresses": addresses(**interfaces),
         "ipv4-routes": default_routes,
         "ipv6-routes": default_routes if has_ipv6 else "[]",
         "memory": "MemTotal: 8000000 kB",
         "cpus": "4",
         "charts": "",
+        "chart-configs": "",
         **changes.pop("facts", {}),
     }
     facts = HostFacts({key: (0, text) for key, text in outputs.items()})
@@ -110,10 +132,12 @@ def describe(name, config=None, *, state="installed", version="v1.36.3+rke2r1", 
 class _Client:
     """Answers each command by the first pattern that it matches, and the API from `objects`."""
 
-    def __init__(self, replies, objects):
+    def __init__(self, replies, objects, files, paths):
         self.requests = []
         self._replies = replies
         self._objects = objects
+        self._files = files
+        self.refresh = paths and paths.refresh
 
     def send(self, requests):
         self.requests += requests
@@ -126,8 +150,9 @@ class _Client:
         now = datetime.now(UTC)
         if isinstance(request, HostCommand) and request.secret:
             paths = re.search("for path in (.*?);", request.command)[1].split()
-            missing = "".join(f"\0none {path}\0" for path in paths)
-            return CommandResult(request, 0, missing.encode(), b"", now, 0)
+            files = self._files
+            parts = (f"\0file {p}\0{files[p]}" if p in files else f"\0none {p}\0" for p in paths)
+            return CommandResult(request, 0, "".join(parts).encode(), b"", now, 0)
         if isinstance(request, HostCommand):
             replies = (row for key, row in self._replies.items() if re.search(key, request.command))
             status, stdout, stderr = next(replies, (0, "", ""))
@@ -143,6 +168,7 @@ class Outcome:
     findings: list
     unchecked: dict
     requests: list
+    facts: dict
 
     @property
     def summary(self):
@@ -159,8 +185,11 @@ class Outcome:
         return [command.split()[-1].strip("'") for command in commands if "curl " in command]
 
 
-def judge(*machines, replies=None, objects=None):
-    """Apply the rules. Hosts have an image archive, and `server` answers if a server runs."""
+def judge(*machines, replies=None, objects=None, files=None, paths=None):
+    """Apply the rules. Hosts have an image archive, and `server` answers if a server runs.
+
+    The paths are tested only if `paths` is the client that runs the commands of that test.
+    """
     cluster = replace(
         build_seed("test", None),
         nodes=tuple(machine.node for machine in machines),
@@ -169,11 +198,11 @@ def judge(*machines, replies=None, objects=None):
     is_up = any(machine.host.is_running for machine in machines)
     defaults = {"/cacerts": answer(CA) if is_up else REFUSED, "agent/images": (0, "a.tar.zst", "")}
     replies = replies or {}
-    client = _Client(
-        replies | {k: v for k, v in defaults.items() if k not in replies}, objects or {}
-    )
+    replies = replies | {key: reply for key, reply in defaults.items() if key not in replies}
+    client = _Client(replies, objects or {}, files or {}, paths)
     ctx = Context(cluster, client, "preflight", datetime.now(UTC), {})
     request = PreflightRequest(tuple(machine.name for machine in machines if machine.is_checked))
-    with patch.object(Preflight, "_check_paths", return_value=()):
+    without_paths = patch.object(Preflight, "_add_path_findings", lambda _, findings: findings)
+    with nullcontext() if paths else without_paths:
         findings = Preflight(ctx, request, {machine.name: machine for machine in machines}).run()
-    return Outcome(findings, ctx.facts.get("left_out", {}), client.requests)
+    return Outcome(findings, ctx.facts.get("left_out", {}), client.requests, ctx.facts)

@@ -10,6 +10,7 @@ from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.preflight.path_plan import PathHost
 from rke2_acceptance.preflight.paths import check_paths
+from rke2_acceptance.preflight.pod_network import describe_pod_network
 from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.requests import CommandResult, NoResponse
 from rke2_acceptance.workstation.examples import EXAMPLES_DIR
@@ -58,6 +59,6 @@ def load_cluster():
     return load_inventory(EXAMPLES_DIR / "hardened.yaml")
 
 
-def run_check(client, hosts, cni=Cni.CANAL, **options):
+def run_check(client, hosts, cni=Cni.CANAL, *, network=None):
     context = Context(load_cluster(), client, "preflight", NOW, {})
-    return check_paths(context, hosts, cni, **options)
+    return check_paths(context, hosts, network or describe_pod_network(cni))

@@ -14,6 +14,7 @@ import pytest
 
 from rke2_acceptance.queries.findings import Level
 from rke2_acceptance.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
+from selftests.preflight import described
 from selftests.preflight.path_harness import CommandClient, make_host, run_check
 
 AGENT = "agent"
@@ -217,6 +218,70 @@ def test_the_verdict_is_right(name, version):
     assert report.not_tested == ()
 
 
+CALICO_WIREGUARD = "felixConfiguration: {wireguardEnabled: true}"
+CILIUM_WIREGUARD = "encryption: {enabled: true, type: wireguard}"
+CALICO_BGP = "installation: {backend: None, calicoNetwork: {bgp: Enabled}}"
+
+
+def run_preflight(cni, values, open_port):
+    """Return the failures of a whole preflight between hosts that accept only one UDP port."""
+    with create_network() as network:
+        for name in network.addresses:
+            network.filter(name, "input", f"udp dport != {open_port} drop")
+        server = network.addresses[SERVER]
+        machines = (
+            described.describe(
+                "server-1",
+                f"{described.TOKEN}cni: {cni}",
+                interfaces={"eth0": f"{server}/25"},
+                facts=described.list_manifests(described.MANIFEST),
+            ),
+            described.describe(
+                "agent-1",
+                f"{described.TOKEN}server: https://{server}:9345",
+                interfaces={"eth0": f"{network.addresses[AGENT]}/25"},
+            ),
+        )
+
+        def run(name, command):
+            return network.run(name.removesuffix("-1"), command)
+
+        files = {described.MANIFEST: described.make_chart_config(cni, values)}
+        client = CommandClient(run, is_parallel=True)
+        findings = described.judge(*machines, files=files, paths=client).findings
+    return [finding.observed for finding in findings if finding.level is not Level.WARN]
+
+
+@pytest.mark.parametrize(
+    ("cni", "values", "port", "wrong_port"),
+    [
+        ("canal", "calico: {vethuMTU: 1400}", 8472, 4789),
+        ("calico", "installation: {calicoNetwork: {mtu: 1400}}", 4789, 8472),
+        ("cilium", "hubble: {enabled: true}", 8472, 4789),
+        ("canal", "flannel: {backend: wireguard}", 51820, 8472),
+        ("calico", CALICO_WIREGUARD, 51820, 4789),
+        ("cilium", CILIUM_WIREGUARD, 51871, 8472),
+    ],
+)
+def test_a_blocked_tunnel_fails_until_its_own_port_is_open(cni, values, port, wrong_port):
+    (failure,) = run_preflight(cni, values, wrong_port)
+    assert failure.startswith(f"UDP {port} ({cni.title()}'s")
+    assert " is blocked " in failure
+    assert run_preflight(cni, values, port) == []
+
+
+@pytest.mark.parametrize(
+    ("cni", "values"),
+    [
+        ("canal", "flannel: {backend: host-gw}"),
+        ("calico", CALICO_BGP),
+        ("cilium", "routingMode: native"),
+    ],
+)
+def test_native_routing_needs_no_tunnel(cni, values):
+    assert run_preflight(cni, values, 53) == []
+
+
 LISTEN = """
 import socket, sys
 server = socket.create_server(("", 9345))
@@ -242,7 +307,7 @@ def test_ports_that_are_in_use(prepare, expected):
         report = network.check()
     lines = summarize(report)
     assert [line[: len(start)] for line, start in zip(lines, expected, strict=True)] == expected
-    assert [portion for portion, _ in report.not_tested] == ["the tunnel to server"]
+    assert [portion for portion, _ in report.not_tested] == ["the tunnel (UDP 8472) to server"]
 
 
 NOISE = """

@@ -21,6 +21,7 @@ from rke2_acceptance.preflight.path_search import (
     Status,
     judge_samples,
 )
+from rke2_acceptance.preflight.pod_network import describe_pod_network
 from rke2_acceptance.queries.findings import Level
 from rke2_acceptance.queries.host.tcp import TcpResult, parse_port_probes
 from rke2_acceptance.queries.results import ParseError
@@ -36,6 +37,7 @@ from selftests.preflight.path_harness import (
 DROP = "drop"
 RESET = "reset"
 PROHIBIT = "prohibit"
+GUESSED = describe_pod_network(Cni.CANAL).as_guess("its settings are not known")
 
 
 @pytest.fixture(autouse=True)
@@ -117,7 +119,7 @@ def block(action, *, source=None, target=None, ports=None, above=0):
 
 
 def list_ports(hosts, source, target, cni=Cni.CANAL):
-    planned = plan_paths_between(hosts, cni)
+    planned = plan_paths_between(hosts, describe_pod_network(cni).ports)
     return {path.port.number for path in planned if (path.source, path.target) == (source, target)}
 
 
@@ -149,7 +151,7 @@ def test_split_roles_need_only_their_own_ports():
 
 def test_paths_between_two_members_are_left_out():
     members = [make_host(f"server-{n}", f"192.0.2.{n}", is_checked=False) for n in (1, 2)]
-    planned = plan_paths_between([*members, make_host("new", "192.0.2.3")], Cni.CANAL)
+    planned = plan_paths_between([*members, make_host("new", "192.0.2.3")], ())
     assert planned
     assert all("new" in {path.source, path.target} for path in planned)
 
@@ -228,17 +230,19 @@ def test_missing_replies_are_reported_unless_the_way_back_is_blocked(way_back, l
         Path("a", "b", port): Outcome(Status.UNKNOWN, NO_REPLY),
         Path("b", "a", port): Outcome(way_back),
     }
-    assert [finding.level for finding in build_findings(outcomes)] == [level]
+    hosts = {"a": make_host("a", "192.0.2.1"), "b": make_host("b", "192.0.2.2")}
+    findings, _ = build_findings(outcomes, hosts)
+    assert [finding.level for finding in findings] == [level]
 
 
 def test_the_tunnel_only_warns_if_the_backend_may_differ(clock):
     network = Network(clock, make_hosts(1, 1), block(DROP, ports={8472}))
-    assert [item.level for item in network.check(backend_may_differ=True).findings] == [Level.WARN]
+    assert [item.level for item in network.check(network=GUESSED).findings] == [Level.WARN]
 
 
 def test_lost_large_packets_fail_whatever_the_backend_is(clock):
     network = Network(clock, make_hosts(1, 1), block(DROP, above=1400))
-    assert [item.level for item in network.check(backend_may_differ=True).findings] == [Level.FAIL]
+    assert [item.level for item in network.check(network=GUESSED).findings] == [Level.FAIL]
 
 
 @pytest.mark.parametrize("rounds", range(8))

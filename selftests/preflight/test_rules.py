@@ -3,11 +3,13 @@
 import base64
 import hashlib
 import json
+from unittest.mock import patch
 
 import pytest
 
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.setting_values import parse_token
+from rke2_acceptance.components.nodes.start_rules import prerequisites
 from rke2_acceptance.preflight.catalog import load_preflight_catalog
 from rke2_acceptance.preflight.curl import find_proxy
 from selftests.preflight import described
@@ -30,6 +32,8 @@ TAINT = "node-taint: [CriticalAddonsOnly=true:NoExecute]\n"
 AGENT_TOKEN = "agent-token: a-secret-for-agents\n"
 DATASTORE = f"datastore-endpoint: postgres://db.example.com/rke2\n{TOKEN}"
 ETCD_ONLY = "disable-apiserver: true\ndisable-controller-manager: true\ndisable-scheduler: true\n"
+AUDIT_POLICY = "/etc/rancher/rke2/audit-policy.yaml"
+ADMISSION = "/etc/rancher/rke2/rke2-pss.yaml"
 PROXY = "http://ada:a-proxy-password@proxy.example.com:3128"
 UNTRUSTED = (60, "", "curl: (60) SSL certificate problem: self-signed certificate")
 NO_ARCHIVE = {"agent/images": (0, "/var/lib/rancher/rke2/agent/images/runtime-image.txt", "")}
@@ -92,6 +96,104 @@ def test_a_host_is_compared_with_the_first_server(first, name, config, expected)
 def test_a_server_without_etcd_cannot_found_the_cluster():
     configs = {"server-1": f"{TOKEN}disable-etcd: true", "server-2": TOKEN + ETCD_ONLY}
     assert judge_new_cluster(configs).summary == ["FAIL server-url server-1"]
+
+
+@pytest.mark.parametrize(
+    ("version", "others", "level"),
+    [
+        ("v1.30.2", {}, "WARN"),
+        ("v1.30.2", {"agent-1": JOIN}, "WARN"),
+        ("v1.30.2", {"server-2": JOIN}, "FAIL"),
+        ("v1.30.1", {}, "FAIL"),
+        ("v1.26.15", {}, "FAIL"),
+    ],
+)
+def test_a_first_server_without_etcd_works_only_alone_on_sqlite(version, others, level):
+    configs = {"server-1": f"{TOKEN}disable-etcd: true", **others}
+    machines = (describe(*item, version=f"{version}+rke2r1") for item in configs.items())
+    assert judge(*machines).summary == [f"{level} no-etcd server-1"]
+
+
+@pytest.mark.parametrize(
+    ("config", "level"),
+    [
+        ("cluster-cidr: 10.42.0.0/23", ""),
+        ("cluster-cidr: 10.42.0.0/24", "FAIL"),
+        ("cluster-cidr: 10.42.0.0/24\ncni: cilium", "FAIL"),
+        ("cluster-cidr: 10.42.0.0/24\ncni: calico", "WARN"),
+        ("cluster-cidr: 10.42.0.0/25\ncni: calico", "FAIL"),
+        ("cluster-cidr: 10.42.0.0/24\nkube-controller-manager-arg: node-cidr-mask-size=25", ""),
+        ("cluster-cidr: 10.42.0.0/25\nkube-controller-manager-arg: allocate-node-cidrs=false", ""),
+        ("kube-controller-manager-arg: node-cidr-mask-size-ipv4=16", "FAIL"),
+    ],
+)
+def test_the_pod_range_needs_a_part_for_each_node(config, level):
+    outcome = judge_new_cluster({"server-1": TOKEN + config, "agent-1": JOIN})
+    assert outcome.summary == ([f"{level} pod-range server-1"] if level else [])
+
+
+@pytest.mark.parametrize(("prefix", "fails"), [(47, True), (48, False), (64, False), (65, True)])
+def test_an_ipv6_pod_range_has_limits_on_both_sides(prefix, fails):
+    config = f"cluster-cidr: fd00:42::/{prefix}\nnode-ip: 2001:db8::1"
+    outcome = judge(describe("server-1", config, has_ipv6=True))
+    assert outcome.summary == ["FAIL pod-range server-1"] * fails
+
+
+def test_a_joining_server_is_not_compared_with_itself():
+    outcome = judge(describe("server-2", JOIN), replies={"/cacerts": answer(CA)})
+    assert outcome.summary == []
+    assert {portion for portion, reason in outcome.unchecked.items() if "--ssh" in reason} == {
+        "the token and the shared settings for server-2",
+        "the node name for server-2",
+        "the paths to the cluster's other nodes",
+    }
+
+
+@pytest.mark.parametrize(
+    ("config", "expected"),
+    [
+        (f"audit-policy-file: {AUDIT_POLICY}", []),
+        (f"profile: cis\nkube-apiserver-arg: audit-policy-file={AUDIT_POLICY}", []),
+        (f"kube-apiserver-arg: audit-policy-file={AUDIT_POLICY}", ["FAIL"]),
+        ("audit-policy-file: /etc/audit.yaml", ["WARN"]),
+        (f"kube-apiserver-arg: admission-control-config-file={ADMISSION}", []),
+        (f"pod-security-admission-config-file: {ADMISSION}", ["FAIL"]),
+        ("data-dir: /data/\nkubelet-arg: client-ca-file=/data/agent/client-ca.crt", []),
+    ],
+)
+def test_a_bare_host_need_not_have_the_files_that_rke2_generates(config, expected):
+    path = config.split()[-1].rpartition("=")[2]
+    replies = {f"for path in {path}": (0, path, ""), "getent": (0, "etcd", "")}
+    with patch.object(prerequisites, "check_kernel_parameters", return_value=()):
+        findings = judge(describe("server-1", config), replies=replies).findings
+    assert [finding.level for finding in findings] == expected
+
+
+@pytest.mark.parametrize(
+    ("config", "has_tombstone", "member", "expected"),
+    [
+        (JOIN, False, 2, "WARN earlier-data"),
+        (JOIN, False, 3, "FAIL etcd-member-removed"),
+        (JOIN, True, 3, "WARN etcd-member-removed"),
+        (TOKEN, True, 3, "FAIL etcd-member-removed"),
+    ],
+)
+def test_a_removed_member_is_not_told_to_keep_its_data(config, has_tombstone, member, expected):
+    names = ["", "/member/wal", *["/tombstone"] * has_tombstone]
+    facts = {"paths": "\n".join(f"/var/lib/rancher/rke2/server/db/etcd{name}" for name in names)}
+    members = [
+        {"ID": n, "name": f"server-{n}-0a1b2c3d", "peerURLs": [f"https://192.0.2.{n}:2380"]}
+        for n in (1, member)
+    ]
+    listing = json.dumps({"header": {"cluster_id": 1, "member_id": 1}, "members": members})
+    outcome = judge_join(
+        "server-2",
+        config,
+        facts=facts | {"ca": ""},
+        stored_tokens={"token": parse_token(make_long_token(CA))},
+        replies={"member list": (0, listing, "")},
+    )
+    assert outcome.summary == [f"{expected} server-2"]
 
 
 def test_the_first_server_decides_although_two_others_agree():

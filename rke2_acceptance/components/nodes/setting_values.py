@@ -54,7 +54,7 @@ _PATTERNS: Final = {
     Form.URL: rf"(?i:https?://([\w.-]+|\[[0-9a-f:.]+\])(:\d+)?(/[a-z]{{0,15}})?)|({_HOST}):\d+",
     Form.PATH: _PATH,
     Form.NUMBER: "[0-9]{1,13}",
-    Form.LABELS: rf"{_LABEL_KEY} *= *({_LABEL_NAME})?",
+    Form.LABELS: rf"{_LABEL_KEY}( *= *({_LABEL_NAME})?)?",
     Form.TAINTS: rf"{_LABEL_KEY}(=({_LABEL_NAME})?)?:(NoSchedule|PreferNoSchedule|NoExecute)",
     Form.IMAGE: r"[a-z0-9./:_-]+:v[\w.+-]+(@sha256:[0-9a-f]{64})?",
     Form.SCHEDULE: (
@@ -180,8 +180,8 @@ def _reduce_item(form: Form, item: str) -> str:
         placeholder = _hide(item.lower() if form is Form.HOSTS else item)
         _unexpected_values[placeholder] = item
         return placeholder
-    # A secret in base64 can be a valid label with an empty value.
-    if form is Form.LABELS and "." not in item:
+    # A secret in base64, or a bootstrap token, can be a valid label without a value.
+    if form is Form.LABELS and not ("." in item and re.search("[=/]", item)):
         return f"{_hide(item)}="
     return item
 

@@ -71,6 +71,32 @@ preflight.address-family:
   repair: Give the host an address of each version, and list them all in `node-ip`.
   effects: [harmless]
 
+preflight.pod-range:
+  policy: []
+  meaning: The pod range cannot give every node its own part, which is a /24 or a /64 by default.
+  limit: Too few parts only warn if the network plugin may assign addresses by itself.
+  repair: >-
+    Before the first start, choose a larger `cluster-cidr`, or set `node-cidr-mask-size` in
+    `kube-controller-manager-arg`. Do not change either on a cluster that already runs.
+  effects: [harmless]
+
+preflight.no-etcd:
+  policy: []
+  meaning: The first server has `disable-etcd`, and neither `server` nor `datastore-endpoint`.
+  limit: It only warns about a single server, which RKE2 can run on SQLite.
+  repair: Remove `disable-etcd`, or set `server` to a server that runs etcd.
+  effects: [harmless]
+
+preflight.etcd-member-removed:
+  policy: []
+  meaning: A stopped server has the database of a member that etcd has removed.
+  limit: It only warns if RKE2 has noticed that and has `server`, because it then joins afresh.
+  repair: >-
+    If the server should join again and the others have quorum, run rke2-killall.sh on it, move
+    server/db in its data directory aside, and make sure that `server` and `token` lead to the
+    others.
+  effects: [runs-killall, changes-etcd, deletes]
+
 preflight.shared-address:
   policy: []
   meaning: RKE2 would use the same address on several hosts.

@@ -5,7 +5,7 @@ preflight.port-blocked:
   meaning: Packets for a port that RKE2 will use do not get from one machine to another.
   limit: >-
     It fails if two tries agree. It only warns for the kubelet's metrics, for Cilium's health
-    checks, and for a network plugin whose settings may choose other ports.
+    checks, and for a network plugin whose settings are not known.
   repair: >-
     Allow the port in the firewalls of both hosts, and in any firewall or security group between
     them.

@@ -18,7 +18,7 @@ clock:
   source: k3s-io/k3s:pkg/server/cert.go
 earlier-data:
   meaning: RKE2 has been started on this host before, and will reuse that data and those certificates
-  repair: If that start was for this cluster, keep the data. Otherwise use a freshly installed host.
+  repair: If that start was for this cluster, keep the data, unless this is a server that etcd has removed since. Otherwise use a freshly installed host.
   effects: [deletes]
   source: rancher/rke2-docs:docs/install/uninstall.md
 other-cluster:

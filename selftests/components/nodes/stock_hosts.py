@@ -14,6 +14,7 @@ DATA_DIR = "/var/lib/rancher/rke2"
 CONTROLLERS = "/sys/fs/cgroup/cgroup.controllers"
 APPARMOR = "/sys/module/apparmor/parameters/enabled"
 MODULE_INDEX = "/lib/modules/6.8.0-60-generic/modules.dep"
+NETFILTER_MODULES = ("br_netfilter", "nft_compat", "xt_comment", "ip_set")
 NOW = 1_800_000_000
 # The second file is a symbolic link to the first.
 _MAIN_SYSCTL_FILES = ("/etc/sysctl.conf", "/etc/sysctl.d/99-sysctl.conf")
@@ -67,6 +68,13 @@ UBUNTU = {
     "module-overlay": "insmod /lib/modules/6.8.0-60-generic/kernel/fs/overlayfs/overlay.ko.zst",
     "module-nf_conntrack": "insmod /lib/modules/6.8.0-60-generic/kernel/nf_conntrack.ko.zst",
     "module-vxlan": "insmod /lib/modules/6.8.0-60-generic/kernel/drivers/net/vxlan/vxlan.ko.zst",
+    **{
+        f"module-{name}": f"insmod /lib/modules/6.8.0-60-generic/kernel/net/{name}.ko.zst"
+        for name in NETFILTER_MODULES
+    },
+    "nonlocal-bind": "\n".join(f"/proc/sys/net/ipv{n}/ip_nonlocal_bind:0" for n in (4, 6)),
+    # The cloud image on a disk of 8 GB.
+    "free-space": "   Avail\n 5310412",
     "memory": "MemTotal:        4009852 kB",
     "cpus": "2",
     "cpu-flags": "flags\t\t: fpu sse2 lm pni ssse3 cx16 sse4_1 sse4_2 popcnt lahf_lm",
@@ -93,6 +101,7 @@ UBUNTU = {
     "template-actions": (2, ""),
     "ca": (2, ""),
     "charts": (2, ""),
+    "chart-configs": (2, ""),
 }
 ROCKY = UBUNTU | {
     "memory": "MemTotal:        3743256 kB",

@@ -36,6 +36,12 @@ TRACES_OF_A_START: Final = ("server/db/etcd", "agent/serving-kubelet.crt")
 """What RKE2 writes into its data directory at its first start, and uses instead of joining."""
 ETCD_LOG: Final = "server/db/etcd/member/wal"
 """A server that has this directory starts its etcd member again, and founds no new cluster."""
+ETCD_TOMBSTONE: Final = "server/db/etcd/tombstone"
+"""RKE2 writes this file when it learns that etcd has removed the server's member."""
+_MODULES: Final = (
+    *("overlay", "nf_conntrack", "vxlan"),
+    *("br_netfilter", "nft_compat", "xt_comment", "ip_set"),
+)
 _TEMPLATES: Final = "agent/etc/containerd/*.tmpl"
 _UNITS: Final = ("rke2-server", "rke2-agent", "firewalld", "NetworkManager", "nm-cloud-setup")
 _PORTS: Final = (2379, 2380, 6443, 6444, 9345, 10248, 10250)
@@ -112,8 +118,8 @@ class HostFacts:
         return self.outputs[name][1].strip()
 
     def get_number(self, name: str) -> int:
-        """Return the number that is a fact's output, apart from a label and a unit."""
-        if not (match := re.fullmatch(r"(?:\w+: +)?([0-9]{1,18})(?: kB)?", self.get_text(name))):
+        """Return the number that is a fact's output, apart from a label or heading and a unit."""
+        if not (match := re.fullmatch(r"(?:\w+:?\s+)?([0-9]{1,18})(?: kB)?", self.get_text(name))):
             raise ParseError(f"the fact `{name}` is not a number")
         return int(match[1])
 
@@ -215,14 +221,14 @@ def _list_system_commands(unit: str) -> dict[str, str]:
     """Return the commands that read the hardware, the kernel, the services and the network."""
     ports = " or ".join(f"sport = :{port}" for port in _PORTS)
     modules = {
-        f"module-{name}": f"[ -d /sys/module/{name} ] || modprobe -n -v {name}"
-        for name in ("overlay", "nf_conntrack", "vxlan")
+        f"module-{name}": f"[ -d /sys/module/{name} ] || modprobe -n -v {name}" for name in _MODULES
     }
     return modules | {
         "memory": "grep ^MemTotal: /proc/meminfo",
         "cpus": "grep -c ^processor /proc/cpuinfo",
         "cpu-flags": "grep -m 1 ^flags /proc/cpuinfo",
         "kernel": f"grep -H . {CGROUP_CONTROLLERS} {APPARMOR_SWITCH} {SELINUX_SWITCH}",
+        "nonlocal-bind": "grep -H . /proc/sys/net/ipv?/ip_nonlocal_bind",
         "apparmor_parser": "command -v apparmor_parser || true",
         "iptables": "command -v iptables || true",
         "units": "systemctl show -p Id,LoadState,ActiveState,SubState,UnitFileState "
@@ -256,7 +262,7 @@ def _list_data_commands(data_dir: PurePosixPath) -> dict[str, str]:
     paths = (
         *(CGROUP_CONTROLLERS, MODULE_INDEXES, *SYSCTL_FILES),
         *(SELINUX_POLICIES.replace("/*", parent, 1) for parent in ("/etc", "/var/lib")),
-        locate(*TRACES_OF_A_START, ETCD_LOG, _TEMPLATES),
+        locate(*TRACES_OF_A_START, ETCD_LOG, ETCD_TOMBSTONE, _TEMPLATES),
     )
     certificate = locate("agent/server-ca.crt")
     return {
@@ -264,10 +270,13 @@ def _list_data_commands(data_dir: PurePosixPath) -> dict[str, str]:
         # RKE2 unpacks its programs into `data`, which may be a mount of its own.
         "mount": f'for p in {parents} {locate("data")}; do [ ! -e "$p" ] || nearest="$p"; done; '
         'findmnt -n -r -o TARGET,OPTIONS -T "$nearest"',
+        "free-space": 'df -k --output=avail "$nearest"',
         "links": f"for p in {parents} {locate('server', 'agent', 'agent/containerd')}; "
         'do [ ! -L "$p" ] || echo "$p is a link to $(readlink "$p")"; done',
         "template-actions": f'grep -H -m 1 -o "[{{][{{]" {locate(_TEMPLATES)}',
         "ca": f"grep -c BEGIN {certificate} && sha256sum {certificate}",
         "charts": 'grep -rHE "^kind: .?HelmChartConfig|^ +name: .?rke2-(ca|cilium|flannel)" '
         + locate("server/manifests"),
+        # This also finds the object in JSON, in which Rancher writes it, and in a linked file.
+        "chart-configs": f"grep -rHo HelmChartConfig {locate('server/manifests/*')}",
     }

@@ -71,9 +71,10 @@ HOST_RULES: Final = {
         HostRule("apparmor-parser", system_rules.check_apparmor_parser, Level.FAIL, Level.WARN),
         HostRule("module-missing", system_rules.check_modules, Level.FAIL, Level.WARN),
         # For a node of a cluster, `identity.py` compares the addresses with those of its Node.
-        HostRule("address-not-on-host", network_rules.check_node_ip, Level.FAIL),
+        HostRule("address-not-on-host", network_rules.check_own_addresses, Level.FAIL),
         HostRule("address-not-chosen", network_rules.check_chosen_address, Level.FAIL),
         HostRule("other-cluster", system_rules.check_same_authority, Level.FAIL),
+        HostRule("disk-full", system_rules.check_free_space, Level.FAIL),
         HostRule("cluster-dns", network_rules.check_cluster_dns, Level.FAIL),
         HostRule("firewalld", network_rules.check_firewalld, Level.WARN, Level.WARN),
         HostRule("selinux", system_rules.check_selinux_policy, Level.WARN, Level.WARN),

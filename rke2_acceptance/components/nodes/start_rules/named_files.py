@@ -25,6 +25,7 @@ from rke2_acceptance.components.nodes.setting_values import (
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError, parse_yaml_file
 from rke2_acceptance.findings.repairs import Effect
+from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.results import (
@@ -63,10 +64,26 @@ _TYPED_SETTINGS: Final = {"config", "audit-policy-file"}
 """Those whose files cannot be decoded without `apiVersion` and `kind`."""
 _GENERATED_DROP_INS: Final = ("/00-rke2-defaults.conf", "/10-cli-config.conf")
 """The kubelet's drop-ins that RKE2 writes again at every start."""
+_AGENT_FILES: Final = re.compile(
+    r"agent/((client|server)-ca\.crt|(kubelet|kubeproxy|rke2controller)\.kubeconfig"
+    r"|(serving-kubelet|client-(kubelet|kube-proxy|rke2-controller))\.(crt|key))"
+)
+_SERVER_FILES: Final = re.compile(
+    r"server/tls/(((client|server|request-header)-ca|serving-kube-apiserver"
+    r"|client-(admin|auth-proxy|controller|kube-apiserver|scheduler|supervisor)"
+    r"|etcd/(client|server-client|peer-server-client|(peer|server)-ca)"
+    r"|kube-(scheduler|controller-manager)/kube-(scheduler|controller-manager))\.(crt|key)"
+    r"|(client|server)-ca\.nochain\.crt|service(\.current)?\.key)"
+    r"|server/cred/((admin|api-server|cloud-controller|controller|scheduler|supervisor)"
+    r"\.kubeconfig|encryption-config\.json)|server/etc/egress-selector-config\.yaml"
+)
+"""These two match what RKE2 writes into its data directory before it starts the components."""
+_DEFAULT_AUDIT_POLICY: Final = "/etc/rancher/rke2/audit-policy.yaml"
+_DEFAULT_ADMISSION_CONFIG: Final = "/etc/rancher/rke2/rke2-pss.yaml"
 
 
 def check_named_files(
-    ctx: Context, node: Node, startup: StartupSettings
+    ctx: Context, node: Node, startup: StartupSettings, *, is_first_start: bool = False
 ) -> Generator[Any, Any, None]:
     """Yield a finding for each file that the start needs and that is missing or invalid."""
     unit = startup.unit
@@ -107,14 +124,35 @@ def check_named_files(
     else:
         sources |= dict.fromkeys(certificates, registries)
         missing |= yield find_missing.subquery(node, certificates)
+    policy = _get_audit_policy(node, startup.values)
     for path in sorted(missing & sources.keys()):
-        is_policy = sources[path] == "`audit-policy-file`"
+        is_expected = is_first_start and path == policy == _DEFAULT_AUDIT_POLICY
+        if is_expected or _is_generated(node, startup.values, path):
+            continue
         yield Finding(
             f"{excerpt(path)}, which {sources[path]} names, does not exist",
-            expected="so RKE2 would write a policy that logs nothing" if is_policy else "",
+            expected="so RKE2 would write a policy that logs nothing" if path == policy else "",
             hint=Fix("restore the file, or remove the setting that names it", Effect.HARMLESS),
             code=_CODE,
+            # A node that has run would lose its policy without notice, but a new one has none yet.
+            level=Level.WARN if is_first_start and path == policy else Level.FAIL,
         )
+
+
+def _get_audit_policy(node: Node, settings: ConfigValues) -> str:
+    """Return the path of the audit policy that RKE2 writes if it is missing, or ""."""
+    default = _DEFAULT_AUDIT_POLICY if get_value(settings, "profile").startswith("cis") else ""
+    return (get_value(settings, "audit-policy-file") or default) if node.runs_api_server else ""
+
+
+def _is_generated(node: Node, settings: ConfigValues, path: str) -> bool:
+    """Return whether RKE2 writes the file itself, before any component reads it."""
+    data_dir = (get_value(settings, "data-dir") or DATA_DIR).rstrip("/")
+    name = path.removeprefix(f"{data_dir}/")
+    if path == _DEFAULT_ADMISSION_CONFIG:
+        return not get_value(settings, "pod-security-admission-config-file")
+    is_server = node.role is Role.CONTROL_PLANE
+    return bool(_AGENT_FILES.fullmatch(name) or (is_server and _SERVER_FILES.fullmatch(name)))
 
 
 def read_kubelet_drop_ins(

@@ -8,7 +8,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.private_files import PrivateFile
-from rke2_acceptance.components.nodes.setting_keys import get_items, is_enabled
+from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
 from rke2_acceptance.components.nodes.start_rules.identity import check_node_ip_present
 from rke2_acceptance.components.nodes.start_rules.sysctls import (
     SYSCTL_FILES,
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.start_rules.host import Host
+    from rke2_acceptance.components.nodes.start_rules.host_facts import Addresses
     from rke2_acceptance.queries.host.units import Unit
 
 _BUNDLED_CNIS: Final = {"canal", "calico", "cilium", "flannel"}
@@ -103,10 +104,30 @@ def check_vmxnet3(host: Host) -> Iterator[Finding]:
         yield Finding("it has a vmxnet3 interface, whose checksum offload can corrupt VXLAN")
 
 
-def check_node_ip(host: Host) -> Iterator[Finding]:
-    """Yield a finding if the host does not have the first address in `node-ip`."""
+def check_own_addresses(host: Host) -> Iterator[Finding]:
+    """Yield a finding if the host lacks the first address in `node-ip`, or its `bind-address`."""
     if get_items(host.values, "node-ip"):
         yield from check_node_ip_present(host.values, host.facts.addresses)
+    for network in _parse_networks([get_value(host.values, "bind-address")]):
+        address = network[0]
+        is_special = address.is_unspecified or address.is_loopback or address.is_link_local
+        if is_special or any(own.ip == address for own in host.facts.addresses):
+            continue
+        switch = f"/proc/sys/net/ipv{address.version}/ip_nonlocal_bind"
+        # With that switch, a program can bind a VIP that another host has at the moment.
+        can_bind = host.facts.get_matches("nonlocal-bind").get(switch) == "1"
+        # The agents of older releases ignore the setting.
+        level = Level.FAIL if host.is_server and not can_bind else Level.WARN
+        yield Finding(f"its `bind-address`, {address}, is on none of its interfaces", level=level)
+
+
+def list_site_addresses(host: Host) -> Addresses:
+    """Return the host's addresses, except those of the pod network and of containers' bridges."""
+    return {
+        address: device
+        for address, device in host.facts.addresses.items()
+        if not (_CLUSTER_DEVICE.match(device) or _CONTAINER_BRIDGE.match(device))
+    }
 
 
 def check_chosen_address(host: Host) -> Iterator[Finding]:
@@ -116,9 +137,8 @@ def check_chosen_address(host: Host) -> Iterator[Finding]:
     chosen = host.default_address
     networks = {
         address.network: None
-        for address, device in host.facts.addresses.items()
+        for address in list_site_addresses(host)
         if (address.version == 6) == (":" in chosen)
-        and not (_CLUSTER_DEVICE.match(device) or _CONTAINER_BRIDGE.match(device))
     }
     # A VIP is often a /32 within the host's network.
     distinct = [one for one in networks if sum(one[0] in other for other in networks) == 1]

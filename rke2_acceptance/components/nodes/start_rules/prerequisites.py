@@ -10,6 +10,7 @@ from rke2_acceptance.components.nodes.start_rules.named_files import check_named
 from rke2_acceptance.components.nodes.start_rules.sysctls import check_kernel_parameters
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.findings.repairs import Effect
+from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
@@ -45,11 +46,16 @@ def check_node_prerequisites(
 
 
 def check_settings_needs(
-    ctx: Context, node: Node, startup: StartupSettings, *, will_reboot: bool = False
+    ctx: Context,
+    node: Node,
+    startup: StartupSettings,
+    *,
+    will_reboot: bool = False,
+    is_first_start: bool = False,
 ) -> Generator[Any, Any, None]:
     """Yield a finding for each missing file, kernel parameter or user that the settings need."""
     settings = startup.values
-    yield from check_named_files(ctx, node, startup)
+    yield from check_named_files(ctx, node, startup, is_first_start=is_first_start)
     profile = get_value(settings, "profile")
     if profile == "cis" or is_enabled(settings, "protect-kernel-defaults"):
         yield from check_kernel_parameters(ctx, node, will_reboot=will_reboot)
@@ -67,7 +73,8 @@ def _check_etcd_account(ctx: Context, node: Node, profile: str) -> Generator[Any
     missing = [require_executed(result).rc == 2 for result in results]
     if not any(missing):
         for result in results:
-            require_success(result)
+            if not require_success(result).text.strip():
+                raise InconclusiveError("getent has found etcd, but has printed no entry")
         return
     commands = ["sudo groupadd -f -r etcd"]
     if missing[0]:

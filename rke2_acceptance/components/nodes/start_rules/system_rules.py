@@ -35,6 +35,9 @@ _MIB: Final = 1024 * 1024
 _RECOMMENDED_MIB: Final = 3584
 """RKE2 asks for 4 GB, and such a machine reports less, because the kernel keeps a part."""
 _RECOMMENDED_CPUS: Final = 2
+_MIN_FREE_MIB: Final = 512
+"""Less than this cannot hold the programs that RKE2 unpacks and the first of its images."""
+_RECOMMENDED_FREE_MIB: Final = 4096
 _STATIC_PODS: Final = {
     "kube-apiserver": ("disable-apiserver", "250m", "1024Mi"),
     "kube-scheduler": ("disable-scheduler", "100m", "128Mi"),
@@ -129,20 +132,59 @@ def check_selinux_policy(host: Host) -> Iterator[Finding]:
 
 
 def check_modules(host: Host) -> Iterator[Finding]:
-    """Yield a finding for each module that is neither loaded, built in nor loadable."""
-    is_needed = {
-        "overlay": not {"snapshotter", "container-runtime-endpoint"} & host.values.keys(),
-        "nf_conntrack": True,
-        "vxlan": host.cni != "none",
-    }
-    for name in filter(is_needed.get, is_needed):
+    """Yield a finding for the modules that are neither loaded, built in nor loadable."""
+    missing: dict[str, Level] = {}
+    unknown = []
+    for name, level in _list_needed_modules(host).items():
         if re.search(r"(?m)^install \S*(true|false)\b", host.facts.get_text(f"module-{name}", 1)):
-            yield Finding(f"a file in modprobe.d disables the kernel module {name}")
+            yield Finding(f"a file in modprobe.d disables the kernel module {name}", level=level)
         elif host.facts.get_status(f"module-{name}", 1):
-            if not host.facts.find_paths(MODULE_INDEXES):
-                # The kernel of a container may still load the module from outside.
-                raise ParseError(f"{name} is not loaded, and the host has no index of modules")
-            yield Finding(f"its kernel lacks the module {name}")
+            if host.facts.find_paths(MODULE_INDEXES):
+                missing[name] = level
+            else:
+                unknown.append(name)
+    if missing:
+        noun = "modules" if len(missing) > 1 else "module"
+        level = Level.FAIL if Level.FAIL in missing.values() else Level.WARN
+        yield Finding(f"its kernel lacks the {noun} {', '.join(missing)}", level=level)
+    if unknown:
+        # The kernel of a container may still load the module from outside.
+        raise ParseError(f"{unknown[0]} is not loaded, and the host has no index of modules")
+
+
+def _list_needed_modules(host: Host) -> dict[str, Level]:
+    """Return the modules that the node uses. It may do without those that only warn."""
+    modules = {"nf_conntrack": Level.FAIL}
+    if not {"snapshotter", "container-runtime-endpoint"} & host.values.keys():
+        modules["overlay"] = Level.FAIL
+    if host.cni != "none":
+        modules["vxlan"] = Level.FAIL
+    mode = reveal_value(get_component_flags(host.values, "kube-proxy-arg").get("proxy-mode", ""))
+    has_proxy = not is_enabled(host.shared_values or {}, "disable-kube-proxy")
+    needs_iptables = has_proxy and mode != "nftables"
+    # A cluster that does without iptables in kube-proxy may have told its plugin to do so too.
+    level = Level.FAIL if needs_iptables else Level.WARN
+    if needs_iptables or host.cni in {"canal", "calico", "flannel"}:
+        # The legacy backend of iptables works without nft_compat.
+        modules |= {"xt_comment": level, "nft_compat": Level.WARN}
+    if host.cni in {"canal", "flannel"}:
+        modules["br_netfilter"] = level
+    if host.cni in {"canal", "calico"} or (has_proxy and mode == "ipvs"):
+        modules["ip_set"] = level
+    return modules
+
+
+def check_free_space(host: Host) -> Iterator[Finding]:
+    """Yield a finding if the data directory has too little room for RKE2's programs and images."""
+    free = host.facts.get_number("free-space") // 1024
+    if free < _RECOMMENDED_FREE_MIB:
+        # After an earlier start, the programs and the images may be there already.
+        is_fatal = free < _MIN_FREE_MIB and not host.facts.has_data
+        yield Finding(
+            f"{excerpt(host.facts.data_dir)} has only {free:,} MiB of free space",
+            expected="but RKE2's programs and images need several GiB",
+            level=Level.FAIL if is_fatal else Level.WARN,
+        )
 
 
 def check_data_dir_executable(host: Host) -> Iterator[Finding]:
@@ -159,6 +201,8 @@ def _check_mount_option(host: Host, option: str, description: str) -> Iterator[F
     """Yield a finding if the data directory's mount has the option. The last mount hides others."""
     last_line = host.facts.get_text("mount").rpartition("\n")[2]
     target, _, options = last_line.partition(" ")
+    if not options:
+        raise ParseError("the mount of the data directory was not listed")
     if option in options.split(","):
         yield Finding(f"RKE2's data directory is on {excerpt(target)}, mounted {description}")
 
@@ -276,5 +320,7 @@ def check_clock(host: Host) -> Iterator[Finding]:
     offset = max(before - now, now - after)
     if offset > _MAX_CLOCK_OFFSET_SECONDS:
         yield Finding(f"its clock differs from this workstation's by {offset:,.0f} s")
-    elif host.facts.get_text("synchronized") == "no":
+    elif (answer := host.facts.get_text("synchronized")) == "no":
         yield Finding("its clock is not synchronized")
+    elif answer != "yes":
+        raise ParseError("timedatectl does not say whether the clock is synchronized")

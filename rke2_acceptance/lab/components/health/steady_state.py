@@ -185,7 +185,8 @@ def _put_object(
 def write_proc_files(world: World) -> None:
     """Write the /proc files on every host, and the other files that describe its kernel."""
     for host in world.hosts.values():
-        for module in ("overlay", "nf_conntrack", "vxlan"):
+        netfilter = ("nf_conntrack", "br_netfilter", "nft_compat", "xt_comment", "ip_set")
+        for module in ("overlay", "vxlan", *netfilter):
             host.files.add_directory(f"/sys/module/{module}")
         host.files.add_file("/sys/module/apparmor/parameters/enabled", b"Y\n")
         host.files.add_file("/usr/lib/modules/6.8.0-60-generic/modules.dep", b"")

@@ -43,6 +43,8 @@ def parse_values(text):
         ("cni: [canal, cilium]", "FAIL: name one plugin"),
         ("cni: [multus, weave]", "FAIL: `cni` is weave"),
         ("node-label: [team=a, node.kubernetes.io/pool=a]", ""),
+        ("node-label: [gpu, example.com/gpu, a.b]", ""),
+        ("node-label: node-role.kubernetes.io/worker", "FAIL: has the reserved label"),
         ("node-label: node-role.kubernetes.io/worker=true", "FAIL: has the reserved label"),
         ("node-taint: a=b:Never", "FAIL: is not a taint"),
         ("kubelet-arg: register-with-taints=a=b:NoSchedule", ""),

@@ -164,7 +164,7 @@ class Machine:
     @property
     def public_addresses(self) -> list[IpAddress]:
         """Return its `advertise-address` and `node-external-ip`. A server advertises the first."""
-        addresses = []
+        addresses: list[IpAddress] = []
         for key in ("advertise-address", "node-external-ip"):
             with suppress(ValueError):
                 addresses += map(ip_address, get_items(self.settings, key))

@@ -61,6 +61,18 @@ def test_the_restore_drill_fits_on_one_screen(tmp_path):
     )
 
 
+@pytest.mark.thorough
+def test_the_drills_of_another_cluster_are_summarized(tmp_path):
+    assert_in_order(
+        get_last_screen("--lab-inventory=load-balancer", "-m", "drill", f"--reports={tmp_path}"),
+        "C.6: ",
+        "W-1: ",
+        "target agent-1",
+        "NO RETURN on agent-2: reboot",
+        "Point of no return: the change marked NO RETURN in W-2.",
+    )
+
+
 OWN_DRILLS = """
 from rke2_acceptance.api import CommandDrill, run_drill
 
@@ -87,7 +99,7 @@ def test_custom(cluster):
 
 
 @pytest.mark.thorough
-def test_the_drills_of_another_cluster_and_of_a_user_are_summarized(tmp_path):
+def test_the_drills_of_a_user_are_summarized(tmp_path):
     repository = Repository(tmp_path)
     repository.write(OWN_DRILLS)
     (tmp_path / "test_custom.py").write_text(CUSTOM_DRILL)
@@ -99,16 +111,12 @@ def test_the_drills_of_another_cluster_and_of_a_user_are_summarized(tmp_path):
         "Point of no return: not known for test_custom.py::test_custom.",
     )
     assert_in_order(
-        get_last_screen(*options, cwd=tmp_path),
-        "C.6: ",
-        "W-1: ",
-        "target ",
-        "NO RETURN on ",
+        get_last_screen(*options, "runbook", cwd=tmp_path),
         "own.1: ",
         "on agent-1: arm the undo, run `touch /fault",
         "run `rm -f /fault`",
         "own.2: ",
         "hosts one after the other: server-1, server-2, server-3",
         "unknown a plan cannot show all of its changes",
-        "Point of no return: the change marked NO RETURN in W-2; not known for own.2.",
+        "Point of no return: not known for own.2.",
     )

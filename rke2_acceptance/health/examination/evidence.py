@@ -18,7 +18,10 @@ from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.journal import build_timestamp_command, parse_epoch_timestamp
 from rke2_acceptance.components.nodes.killall import Killall
 from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, ETCD_PEER_PORT
-from rke2_acceptance.components.nodes.passwords import register_registry_passwords
+from rke2_acceptance.components.nodes.passwords import (
+    register_registry_passwords,
+    register_template_passwords,
+)
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards
@@ -71,6 +74,7 @@ _MAX_READ_SERVERS: Final = 3
 _MAX_COMPARED_SERVERS: Final = 2
 _PROBE_SECONDS: Final = 3.0
 _ETCD_PORTS: Final = (ETCD_CLIENT_PORT, ETCD_PEER_PORT)
+_TEMPLATES: Final = f"{DATA_DIR}/agent/etc/containerd/*.tmpl"
 _KUBELET_KUBECONFIG: Final = f"{DATA_DIR}/agent/kubelet.kubeconfig"
 _REMOTE_SERVER: Final = re.compile(
     r"\bserver: https://(?!127\.|\[::1\]|localhost:)([\w.:\[\]-]{1,260}:\d{1,5})/?$", re.MULTILINE
@@ -176,6 +180,7 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
         query_host_evidence(ctx, node, servers[:_MAX_COMPARED_SERVERS]),
         or_unknown(_query_ready_namesake(ctx, node, state)),
         or_unknown(_register_moved_registry_passwords(ctx, node)),
+        or_unknown(_register_template_passwords(ctx, node)),
     )
     clock, log_results, results, ports, etcd, pinned, mounts, is_guarded, lacks_secret = answers[:9]
     other_ends = [end for end in answers[9] if not isinstance(end, Unknown)]
@@ -304,6 +309,13 @@ def _register_moved_registry_passwords(ctx: Context, node: Node) -> Query[None]:
         files = yield ctx.query(PrivateFiles).read.subquery(node, [path])
         for file in files.values():
             register_registry_passwords(file)
+
+
+def _register_template_passwords(ctx: Context, node: Node) -> Query[None]:
+    """Register the passwords in containerd's templates, which its errors can quote."""
+    files = yield ctx.query(PrivateFiles).read.subquery(node, [_TEMPLATES], are_defaults=True)
+    for file in files.values():
+        register_template_passwords(file)
 
 
 def _query_node_object(ctx: Context, node: Node) -> Query[RegisteredNode | Unknown | None]:

@@ -10,6 +10,7 @@ from rke2_acceptance.health.examination.host_evidence import (
     list_differences,
     query_host_evidence,
 )
+from rke2_acceptance.queries import secrets
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.results import Unknown
 from selftests.components.nodes.stock_hosts import AGENT, DATA_DIR, SERVER, build_host, units
@@ -123,3 +124,23 @@ def test_a_failed_rule_outranks_a_known_log_line(shared_lab, name, arguments, su
     assert explanation.fix
     assert explanation.is_conclusive
     assert ("is a link to" in "".join(explanation.examined)) == (name == "link-on-host")
+
+
+@pytest.mark.thorough
+def test_a_password_in_a_proxy_or_a_template_is_registered(shared_lab, monkeypatch):
+    registered = []
+    monkeypatch.setattr(secrets, "_listeners", {registered.append})
+    lab = shared_lab
+    lab.reset()
+    proxy = "HTTPS_PROXY=proxy.example:3128:robot:autumnpearmeadow\n"
+    template = "/var/lib/rancher/rke2/agent/etc/containerd/config.toml.tmpl"
+    error = 'containerd: failed to load TOML: expected value but found "springplumvalley" instead'
+    lab.apply(
+        fault("file-on-host", host="agent-2", path="/etc/default/rke2-agent", text=proxy),
+        fault("file-on-host", host="agent-2", path=template, text="password = springplumvalley\n"),
+        fault("start-fails", node="agent-2", containerd=error),
+    )
+    lab.client.clear_cache()
+    (explanation,) = examine_nodes(lab.cluster, lab.client, [lab.cluster.node("agent-2")])
+    assert "HTTPS_PROXY=(not a URL" in "".join(explanation.examined)
+    assert {"autumnpearmeadow", "springplumvalley"} <= set(registered)

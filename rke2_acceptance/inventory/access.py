@@ -31,6 +31,11 @@ NOT_CHECKED: Final = "not checked, because "
 """The start of the reason for a portion whose request was refused or answered by a proxy."""
 
 
+def is_lack_of_access(reason: str) -> bool:
+    """Return whether a portion was left out because the run could not reach it."""
+    return reason in MISSING_ACCESS.values() or reason.startswith(NOT_CHECKED)
+
+
 @dataclass(frozen=True, slots=True)
 class ApiLogin:
     """How a run without SSH reaches the API, and what it has learned about that connection.

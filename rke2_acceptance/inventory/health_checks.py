@@ -26,6 +26,8 @@ class Check(NamedTuple):
             Without SSH, it is then selected only if there is something to report.
         partial_claim: What a PASS means if portions were not checked, where the whole claim would
             mention them.
+        may_measure_nothing: Whether all its portions can be left out while it runs. Each of them
+            records a value, so a pass without one is shown as left out.
     """
 
     id: str
@@ -36,6 +38,7 @@ class Check(NamedTuple):
     proxy_portion: str = ""
     has_api_evidence: bool = False
     partial_claim: str = ""
+    may_measure_nothing: bool = False
 
     def list_unreachable_portions(self, access: Access) -> dict[str, str]:
         """Return the portions that need more access than this, each with the reason."""
@@ -56,10 +59,22 @@ _ETCD: Final = (Part.ETCD,)
 _FILES: Final = "the certificates' files"
 CHECKS: Final = (
     Check(
-        "H1", "node-certificates", access=Access.HOSTS, host_portion=_FILES, has_api_evidence=True
+        "H1",
+        "node-certificates",
+        access=Access.HOSTS,
+        host_portion=_FILES,
+        has_api_evidence=True,
+        may_measure_nothing=True,
     ),
     Check("H2", "supervisor-certificate", access=Access.HOSTS),
-    Check("H3", "ca-certificates", access=Access.HOSTS, host_portion=_FILES, has_api_evidence=True),
+    Check(
+        "H3",
+        "ca-certificates",
+        access=Access.HOSTS,
+        host_portion=_FILES,
+        has_api_evidence=True,
+        may_measure_nothing=True,
+    ),
     Check(
         "H4",
         "kubeconfig-certificate",
@@ -98,7 +113,7 @@ CHECKS: Final = (
     ),
     Check("H16", "nodes"),
     Check("H17", "pods"),
-    Check("H18", "leader-leases"),
+    Check("H18", "leader-leases", may_measure_nothing=True),
     Check("H19", "charts"),
     Check(
         "H20",
@@ -129,12 +144,13 @@ CHECKS: Final = (
     Check("H31", "dns"),
     Check("H32", "jobs"),
     Check("H33", "capacity"),
-    Check("H34", "kubelets", access=Access.PROXY),
+    Check("H34", "kubelets", access=Access.PROXY, may_measure_nothing=True),
     Check(
         "H35",
         "api-servers",
         host_portion="each API server and the VIP",
         partial_claim="The API answers at its endpoint.",
+        may_measure_nothing=True,
     ),
     Check("H36", "namespaces"),
     Check("H37", "inventory", host_portion="what is installed on the hosts"),

@@ -19,7 +19,7 @@ from rke2_acceptance.queries.findings import Level as FindingLevel
 from rke2_acceptance.report.explanations import explain_finding
 from rke2_acceptance.report.findings import get_record_findings
 from rke2_acceptance.report.health.cards import group_by_cause
-from rke2_acceptance.report.left_out import LeftOut, list_left_out
+from rke2_acceptance.report.left_out import LeftOut, explain_unmeasured, list_left_out
 
 Level = Literal["WARN", "FAIL", "UNKNOWN"]
 Status = Literal["PASS", "WARN", "FAIL", "UNKNOWN"]
@@ -110,11 +110,14 @@ def build_result(
     the checks are gates of a roll.
     """
     list_findings = _list_gate_findings if are_gates else _list_findings
-    reasons = left_out or {}
+    reasons = dict(left_out or {})
     checks = []
     all_findings: list[CheckFinding] = []
     check_of_code: dict[str, str] = {}
     for key, record in selected.items():
+        if record and results.is_left_out(record):
+            reasons[key] = explain_unmeasured(record)
+            continue
         findings = list_findings(key, record) if record else []
         all_findings += findings
         check_of_code |= {finding.code: key for finding in findings}

@@ -67,8 +67,10 @@ def update_findings(previous: dict[str, OpenFinding], result: Result) -> dict[st
     A run with less access than the one that reported a finding cannot tell that it has cleared.
     """
     unreached: defaultdict[str, set[str]] = defaultdict(set)
+    # A check that has run names its portions, even if it has left all of them out.
+    has_run = {entry.check for entry in result.left_out if entry.portion}
     for entry in result.left_out:
-        if entry.lacks_access:
+        if entry.lacks_access and (entry.portion or entry.check not in has_run):
             unreached[entry.check].add(entry.portion)
     completed = {check.id for check in result.checks if check.status != "UNKNOWN"}
     completed -= {finding.check for finding in result.findings if finding.level == "UNKNOWN"}

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import LEFT_OUT
+from rke2_acceptance.applylog.health.results import LEFT_OUT, WHOLE_CHECK, is_left_out
 from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.inventory.access import MISSING_ACCESS, NOT_CHECKED
+from rke2_acceptance.inventory.access import MISSING_ACCESS, is_lack_of_access
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import format_first_names
@@ -107,12 +107,12 @@ class LeftOut(msgspec.Struct):
     @property
     def lacks_access(self) -> bool:
         """Return whether the cluster may well have it, but the run could not reach it."""
-        return self.reason in MISSING_ACCESS.values() or self.reason.startswith(NOT_CHECKED)
+        return is_lack_of_access(self.reason)
 
 
 def list_left_out(reasons: Mapping[str, str], records: Iterable[GateRecord]) -> list[LeftOut]:
     """Return the whole checks that have a reason, and then the portions that the records name."""
-    rows = [(check_id, "", reason) for check_id, reason in reasons.items()]
+    rows = [(check_id, WHOLE_CHECK, reason) for check_id, reason in reasons.items()]
     rows += [
         (record.gate, portion, str(reason))
         for record in records
@@ -123,6 +123,27 @@ def list_left_out(reasons: Mapping[str, str], records: Iterable[GateRecord]) -> 
         for check_id, portion, reason in rows
         if (owner := find_check(check_id) or find_run_kind([check_id]))
     ]
+
+
+def explain_unmeasured(record: GateRecord) -> str:
+    """Return why a check has left all its portions out. A run's lack of SSH is the last resort."""
+    reasons = [str(reason) for reason in dict_or_empty(record.facts.get(LEFT_OUT)).values()]
+    return to_single_line(min(reasons, key=lambda reason: reason in MISSING_ACCESS.values()))
+
+
+def format_unchecked(records: Sequence[GateRecord]) -> str:
+    """Return a sentence that names what a passing run has selected but not checked, or "".
+
+    That is each check that measured nothing, and each portion of a roll's gate. The rows of health
+    checks name their own portions.
+    """
+    names = []
+    for record in records:
+        if is_left_out(record):
+            names.append(record.gate)
+        elif not (find_check(record.gate) or find_run_kind([record.gate])):
+            names += map(to_single_line, dict_or_empty(record.facts.get(LEFT_OUT)))
+    return f"Not checked: {', '.join(dict.fromkeys(names))}." if names else ""
 
 
 def summarize_left_out(entries: Sequence[LeftOut], max_width: int) -> list[str]:

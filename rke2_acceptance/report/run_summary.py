@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.health.results import is_left_out, list_unchecked_portions
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.record import is_same_cluster
 from rke2_acceptance.applylog.state.gate_status import CriterionState, list_gate_statuses
@@ -30,7 +31,7 @@ from rke2_acceptance.report.cards import (
 )
 from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.report.health.cards import build_health_cards, has_health_cards
-from rke2_acceptance.report.left_out import explain_left_out_check, list_left_out
+from rke2_acceptance.report.left_out import explain_left_out_check, format_unchecked
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -78,11 +79,12 @@ def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateR
 
 
 def _prefer_unreached_failure(latest: GateRecord, log: LogState) -> GateRecord:
-    """Return the check's last failure over SSH instead, if the latest run could not clear it."""
-    earlier = log.checks_with_hosts.get(latest.key, latest)
-    is_partial = any(entry.lacks_access for entry in list_left_out({}, [latest]))
-    is_open = earlier.verdict in FAILING_VERDICTS and latest.verdict is not Verdict.FAIL
-    return earlier if is_partial and is_open else latest
+    """Return an earlier failure of the check instead, if the latest run could not clear it."""
+    if latest.verdict is Verdict.FAIL or not list_unchecked_portions(latest):
+        return latest
+    open_results = log.open_checks.get(latest.key, [])
+    earlier = [record for record in open_results if record != latest]
+    return earlier[-1] if earlier else latest
 
 
 def _format_record_date(record: GateRecord, log: LogState) -> str:
@@ -235,6 +237,8 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     elif verdicts and not is_complete:
         card.status = CardStatus.GREEN
         card.gate_names = format_gate_names(record for record in records if record.key in verdicts)
+    if all(map(is_left_out, records)):
+        card.status = CardStatus.INCOMPLETE
     if warning_count := sum(len(as_list(record.facts.get("remarks"))) for record in records):
         card.headline += f" {format_count(warning_count, 'warning')}."
     if run.not_due:
@@ -284,9 +288,13 @@ def _format_pass_summary(
     ends = ((record.started - started).total_seconds() + record.seconds for record in records)
     seconds = max(1, round(max(ends)))
     duration = f"{seconds} s" if seconds < 600 else format_duration(seconds)
-    total = format_count(len(verdicts), noun)
-    summary = f"{verdicts.count(Verdict.PASS)} of {total} PASS in {duration}"
-    return f"{summary}, {others}." if others else f"{summary}."
+    left_out = len({record.key for record in records if is_left_out(record)})
+    total = format_count(len(verdicts) - left_out, noun)
+    summary = f"{verdicts.count(Verdict.PASS) - left_out} of {total} PASS in {duration}"
+    if left_out and left_out == len(verdicts):
+        summary = "Nothing was measured"
+    sentence = f"{summary}, {others}." if others else f"{summary}."
+    return f"{sentence} {format_unchecked(records)}".rstrip()
 
 
 def _list_due_drills(

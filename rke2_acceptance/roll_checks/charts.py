@@ -7,11 +7,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.control_plane.charts import (
     CHART_URL_ANNOTATION,
+    NO_RELEASE_MESSAGE,
     PendingChart,
     is_bundled,
+    is_disabled,
     list_pending_charts,
 )
 from rke2_acceptance.components.control_plane.helm_releases import (
+    RELEASES_PORTION,
     read_releases,
     request_bundled_releases,
 )
@@ -95,7 +98,9 @@ def check_charts(roll: RollContext) -> Query[Findings]:
     releases = read_releases(roll, charts.values())
     pending = {
         str(chart.name): chart
-        for chart in list_pending_charts(charts.values(), jobs.values(), releases.newest)
+        for chart in list_pending_charts(
+            charts.values(), jobs.values(), releases.newest, releases.missing
+        )
     }
     roll.record_observed(
         f"The cluster has {format_count(len(charts), 'chart')} of RKE2, with "
@@ -103,6 +108,8 @@ def check_charts(roll: RollContext) -> Query[Findings]:
         "after.charts",
     )
     findings = []
+    if not charts and roll.baseline.get("charts"):
+        findings += yield from _check_all_charts_disabled(roll)
     for name, chart in charts.items():
         record = roll.baseline.get("charts", {}).get(name)
         is_changed = record is not None and record["revision"] != _get_revision(chart)
@@ -114,14 +121,28 @@ def check_charts(roll: RollContext) -> Query[Findings]:
     if not findings:
         if releases.errors:
             raise InconclusiveError(releases.errors[0])
-        for portion, reason in releases.explain_unchecked().items():
-            roll.warn(f"{portion} were not checked, because {reason}")
+        if reason := releases.explain_unchecked():
+            roll.warn(f"{RELEASES_PORTION} were not checked, because {reason}")
     if findings and roll.state.kind is RollKind.REPLACE:
         versions = {name: node.kubelet for name, node in get_nodes(roll).items()}
         if are_servers_mixed(roll, versions):
             reason = "and cannot be until all servers have been upgraded"
             return tuple(item.copy_with(expected=reason, level=Level.WARN) for item in findings)
     return tuple(findings)
+
+
+def _check_all_charts_disabled(roll: RollContext) -> Query[list[Finding]]:
+    """Return a finding unless the charts are gone on purpose. An upgrade retires only some."""
+    yield request_list(roll.cluster, RegisteredNode.path)
+    nodes = get_nodes(roll).values()
+    names = [name.partition("/")[2] for name in roll.baseline["charts"]]
+    if all(any(is_disabled(name, node) for node in nodes) for name in names):
+        return []
+    finding = Finding(
+        "none of RKE2's charts is left, although the cluster had them before the roll",
+        hint=Diagnose("kubectl -n kube-system get addons,helmcharts"),
+    )
+    return [finding]
 
 
 def are_servers_mixed(roll: RollContext, versions: Mapping[str, str]) -> bool:
@@ -168,7 +189,7 @@ def _get_revision(chart: HelmChart) -> str:
 
 def _was_known(roll: RollContext, chart: PendingChart, record: dict[str, Any] | None) -> bool:
     """Return whether `before` has accepted the failure, or the Job was cleaned up already then."""
-    if chart.failure is None and chart.job is None and chart.release is None:
+    if not (chart.failure or chart.job or chart.release or chart.lacks_release):
         return record is not None and not record["has_job"]
     known = roll.state.facts.get("health", {}).get("failures", ())
     ids = (
@@ -189,11 +210,13 @@ def _is_from_before(job: Job, record: dict[str, Any]) -> bool:
 def _describe_pending(chart: PendingChart) -> Finding:
     """Return the finding that Helm or a chart's Job has failed, is still running or is gone."""
     problem = str(chart.release or f"{chart.installer.name} has not succeeded")
+    if chart.lacks_release:
+        problem = NO_RELEASE_MESSAGE
     return Finding(
         f"the chart {chart.name} is not installed",
         where=str(chart.name),
         details=[excerpt(str(chart.failure)) if chart.failure else problem],
-        hint=Diagnose(chart.logs_command),
+        hint=chart.reinstall_hint if chart.lacks_release else Diagnose(chart.logs_command),
         cause=workload_cause(chart.installer),
     )
 

@@ -9,11 +9,13 @@ from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
+from rke2_acceptance.applylog.health.results import LEFT_OUT
 from rke2_acceptance.findings.catalog import all_codes_have_policy
 from rke2_acceptance.findings.catalog.policy import Policy
 from rke2_acceptance.health import registry
 from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.inventory.access import NOT_CHECKED
 from rke2_acceptance.inventory.health_checks import explain_left_out
 from rke2_acceptance.messages.text import sanitize
 from rke2_acceptance.queries.context import VALUES, Context
@@ -101,6 +103,16 @@ class RollContext(Context):
         if self.check in gate_ids:
             self.facts["observed"] = sanitize(sentence, _MAX_SENTENCE_LENGTH)
 
+    def leave_unchecked(self, portion: str, reason: str) -> None:
+        """Record that a portion of the gate, or `WHOLE_CHECK`, was not checked.
+
+        It is not a warning, so that a role which was enough stays enough when a release adds a
+        request. The run's last line names it.
+        """
+        self.facts.setdefault(LEFT_OUT, {})[portion] = f"{NOT_CHECKED}{reason}"
+        if portion:
+            self.note(f"Not checked: {portion}, because {reason}.")
+
     def check_health(
         self,
         *check_ids: str,
@@ -150,6 +162,9 @@ class RollContext(Context):
             ctx = replace(ctx, now=now, hosts=hosts, roll=self.state if excuse_roll else None)
             ctx = replace(ctx, skipped=self.state.skipped, changed=changed)
             findings += registry.run_health_check(ctx, node)
+            for portion, reason in ctx.facts.get(LEFT_OUT, {}).items():
+                if reason.startswith(NOT_CHECKED):
+                    self.leave_unchecked(portion, reason.removeprefix(NOT_CHECKED))
             if check_id == "H8":
                 consistency_facts = ctx.facts
         is_reported = any(finding.code == "H10.quorum" for finding in findings)

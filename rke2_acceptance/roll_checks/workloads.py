@@ -141,7 +141,7 @@ class _Comparison:
             if (_find_role(key) is not None) is not add_ons:
                 continue
             state = self.states.get(key)
-            if state is None or not state.desired:
+            if state is None or not state.desired or self._is_deleted(key):
                 yield from self._check_removal(key)
             else:
                 yield from self._check_pods(key, state)
@@ -153,6 +153,7 @@ class _Comparison:
             record = self.records.get(key)
             if record and (
                 state.available < self._count_required(key, state)
+                or self._is_deleted(key)
                 or self._count_pods_of_down_nodes(state)
                 or (state.is_rolling_out and state.was_changed_since(record))
                 or (not state.desired and self._is_platform_workload(key))
@@ -162,6 +163,15 @@ class _Comparison:
             if current != record:
                 updates[key] = current
         return updates
+
+    def _is_deleted(self, key: str) -> bool:
+        """Return whether the workload's object is gone, even if its pods have not ended yet."""
+        state = self.states.get(key)
+        if state is None:
+            return True
+        record = self.records.get(key)
+        has_object = state.controller is not None or bool(state.replica_sets)
+        return record is not None and not record.is_pod_group and not has_object
 
     def _check_pods(self, key: str, state: WorkloadState) -> Iterator[Finding]:
         """Yield a finding if the workload lacks pods, or is an add-on in mid-rollout."""
@@ -228,7 +238,7 @@ class _Comparison:
             return
         if not self._is_platform_workload(key):
             return
-        change = "is scaled to 0" if key in self.states else "no longer exists"
+        change = "no longer exists" if self._is_deleted(key) else "is scaled to 0"
         observed = f"{_describe(key)} {change}"
         successors = self._list_successors(key, record)
         available = [name for name in successors if self.states[name].is_complete]

@@ -89,6 +89,21 @@ class RetiredWorkload(Change):
     workload: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DroppedCrdVersion:
+    """Releases whose chart lacks a version of its CRDs. The data file describes the fields."""
+
+    first: Rke2Version
+    source: str
+    last: Rke2Version | None = None
+    previous: Rke2Version | None = None
+    retries_since: Rke2Version | None = None
+
+    def uninstalls_chart(self, version: Rke2Version) -> bool:
+        """Return whether this release uninstalls the chart when its upgrade fails."""
+        return self.retries_since is None or version < self.retries_since
+
+
 @dataclass(frozen=True, slots=True)
 class Releases:
     """The content of the data file."""
@@ -98,6 +113,7 @@ class Releases:
     removed_settings: tuple[RemovedSetting, ...]
     retired_workloads: tuple[RetiredWorkload, ...]
     cgroup_v1_refused: Change
+    without_group_snapshot_alpha: tuple[DroppedCrdVersion, ...]
 
     @property
     def newest(self) -> Rke2Version:
@@ -129,6 +145,17 @@ class Releases:
             if row.workload == workload and row.since.minor <= version.minor
         ]
         return bool(rows) and all(row.applies_to(version) for row in rows)
+
+    def find_dropped_crd_version(self, version: Rke2Version) -> DroppedCrdVersion | None:
+        """Return the release's row if its chart lacks v1alpha1 of the group snapshot CRDs."""
+        version = replace(version, candidate=None)
+        rows = self.without_group_snapshot_alpha
+        if version >= rows[-1].first:
+            return rows[-1]
+        for row in rows:
+            if row.first.minor == version.minor and row.first <= version <= (row.last or version):
+                return row
+        return None
 
     def get_etcd(self, version: Rke2Version) -> EtcdVersion:
         """Return the etcd of a release. An unknown release is taken to have its neighbour's."""
@@ -185,7 +212,12 @@ class Releases:
             if current < row.last < target and upgrade.requires <= row.etcd < upgrade.to
         ]
         # A patch release of the running minor version changes the least.
-        return max(steps, key=lambda step: (-step.minor, step), default=None)
+        step = max(steps, key=lambda step: (-step.minor, step), default=None)
+        dropped = self.find_dropped_crd_version(step) if step else None
+        # A mere step must not put the cluster's VolumeSnapshots at risk.
+        if dropped and dropped.previous and current < dropped.previous:
+            return dropped.previous
+        return step
 
 
 @cache
@@ -198,13 +230,16 @@ def load_releases(path: Path = RELEASES_FILE) -> Releases:
         tuple(RemovedSetting(**_parse_row(row)) for row in document["removed_settings"]),
         tuple(RetiredWorkload(**_parse_row(row)) for row in document["retired_workloads"]),
         Change(**_parse_row(document["cgroup_v1_refused"])),
+        tuple(
+            DroppedCrdVersion(**_parse_row(row)) for row in document["without_group_snapshot_alpha"]
+        ),
     )
 
 
 def _parse_row(row: dict[str, str]) -> dict[str, Any]:
     """Return a row of the data file with its versions parsed."""
     parsed: dict[str, Any] = dict(row)
-    for key in row.keys() & {"first", "last", "since"}:
+    for key in row.keys() & {"first", "last", "since", "previous", "retries_since"}:
         parsed[key] = Rke2Version.parse(row[key])
     for key in row.keys() & {"etcd", "to", "requires"}:
         parsed[key] = EtcdVersion.parse(row[key])

@@ -91,6 +91,22 @@ retired_workloads:
   - {since: v1.31.5+rke2r1, workload: *webhook, source: *charts}
   - {since: v1.32.1+rke2r1, workload: *webhook, source: *charts}
 
+# The releases whose chart rke2-snapshot-controller-crd lacks v1alpha1 of the group snapshot CRDs,
+# which its version 3.0.601 has stored. Those are its versions 4.0.002, and 4.2.002 and later. A row
+# ends with `last`, or else with its minor version, and the final row has no end. A path takes
+# `previous` as a step for etcd in place of the row's releases. From `retries_since` on, the chart's
+# failure policy is `retry`. Before that, the failed chart is uninstalled with its CRDs.
+without_group_snapshot_alpha:
+  - {first: v1.30.9+rke2r1, last: v1.30.14+rke2r1, source: &crds "charts/chart_versions.yaml and charts/build-chart.sh at these tags of https://github.com/rancher/rke2, and the chart's archives in https://github.com/rancher/rke2-charts"}
+  - {first: v1.31.5+rke2r1, last: v1.31.10+rke2r1, source: *crds}
+  - {first: v1.32.1+rke2r1, last: v1.32.6+rke2r1, source: *crds}
+  - {first: v1.32.13+rke2r2, source: *crds}
+  - {first: v1.33.0+rke2r1, last: v1.33.2+rke2r1, source: *crds}
+  - {first: v1.33.10+rke2r1, previous: v1.33.9+rke2r1, retries_since: v1.33.13+rke2r2, source: *crds}
+  - {first: v1.34.6+rke2r1, retries_since: v1.34.10+rke2r1, source: *crds}
+  - {first: v1.35.3+rke2r1, retries_since: v1.35.7+rke2r1, source: *crds}
+  - {first: v1.36.0+rke2r1, retries_since: v1.36.3+rke2r1, source: *crds}
+
 # From this release on, the kubelet does not start on cgroup v1 unless it is told to.
 cgroup_v1_refused:
   since: v1.35.0+rke2r1

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, cast
 from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health import compact
-from rke2_acceptance.applylog.health.results import LEFT_OUT
+from rke2_acceptance.applylog.health.results import LEFT_OUT, is_left_out
 from rke2_acceptance.applylog.record import API_ONLY_FIELD, GateRecord, LineKind, dict_or_empty
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
@@ -24,6 +24,7 @@ from rke2_acceptance.queries.findings import (
 )
 from rke2_acceptance.queries.requests import CommandResult, ExecResult, HttpResponse
 from rke2_acceptance.queries.results import withhold_user_fields
+from rke2_acceptance.report.left_out import explain_unmeasured
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ def _build_gate_record(
         if portions:
             title = f"{check.partial_claim or title} Not checked: {' and '.join(portions)}."
             summary = title if summary == attempt.gate.title else summary
-    return GateRecord(
+    record = GateRecord(
         gate=attempt.gate.id,
         node=attempt.node.name if attempt.node else attempt.host,
         verdict=verdict,
@@ -81,6 +82,10 @@ def _build_gate_record(
         if not verdict.satisfies_dependents
         else {},
     )
+    if is_left_out(record):
+        text = f"Left out: {explain_unmeasured(record)}."
+        return replace(record, title=text, summary=text)
+    return record
 
 
 def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateRecord:

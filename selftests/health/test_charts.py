@@ -17,6 +17,7 @@ from rke2_acceptance.health.checks import charts
 from rke2_acceptance.health.examination.helm_log import find_failed_attempt
 from rke2_acceptance.health.examination.object_reader import ContainerLog, LogIsGoneError, Usage
 from rke2_acceptance.health.examination.subjects import Kind, Subject, list_subjects
+from rke2_acceptance.health.policy import apply_waivers, summarize_tenants
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import METADATA_ONLY
 from rke2_acceptance.queries.kube.model import Object, Reference, decode
@@ -25,6 +26,7 @@ from rke2_acceptance.queries.kube.workloads import Job
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.roll_checks import charts as roll_charts
+from rke2_acceptance.session.rolls.health import _find_acceptance
 from selftests.health.cluster_changes import api_answers
 from selftests.health.harness import merge
 from selftests.rolls.refusals.answers import build_query
@@ -41,13 +43,22 @@ def build_metadata(name, minutes=0, **fields):
     return {"name": name, "namespace": "kube-system", "creationTimestamp": created, **fields}
 
 
-def build_chart(**spec):
-    return decode(json.dumps({"metadata": build_metadata("app"), "spec": spec}), HelmChart)
+def build_chart(metadata=None, **spec):
+    document = {"metadata": build_metadata("app", 600) | (metadata or {}), "spec": spec}
+    return decode(json.dumps(document), HelmChart)
 
 
 def build_record(version, status, minutes=0, name="app"):
     labels = {"owner": "helm", "name": name, "status": status, "version": str(version)}
     return {"metadata": build_metadata(f"{name}.v{version}", minutes, labels=labels)}
+
+
+def build_history(count, minutes_apart, earlier="superseded"):
+    """Return that many revisions, of which the newest is deployed."""
+    return [
+        build_record(count - age, earlier if age else "deployed", age * minutes_apart)
+        for age in range(count)
+    ]
 
 
 def build_job(minutes, *, is_complete):
@@ -86,6 +97,17 @@ CASES = {
     "failed without a Job": ("H19.release", None, {}, [build_record(1, "failed")]),
     "repaired": ("", OLD_JOB, {}, [build_record(10, "deployed"), build_record(9, "failed")]),
     "another release": ("", OLD_JOB, {}, [DEPLOYED, build_record(10, "failed", name="app-crd")]),
+    "uninstalled": ("H19.release", OLD_JOB, {}, []),
+    "uninstalled, and its Job cleaned up": ("H19.release", None, {"chart": "app"}, []),
+    "being installed": ("", build_job(1, is_complete=False), {"chart": "app"}, []),
+    "installed between the two lists": ("", build_job(0, is_complete=True), {}, []),
+    "never installed": ("H19.incomplete", build_job(70, is_complete=False), {"chart": "app"}, []),
+    "ignored by the controller": ("", None, {}, []),
+    "upgraded in a loop": ("H19.loop", OLD_JOB, {}, build_history(10, minutes_apart=0.1)),
+    "upgraded in a slow loop": ("H19.loop", OLD_JOB, {}, build_history(10, minutes_apart=2)),
+    "upgraded by a person": ("", OLD_JOB, {}, build_history(6, minutes_apart=2)),
+    "upgraded every hour": ("", OLD_JOB, {}, build_history(10, minutes_apart=60)),
+    "repaired after many retries": ("", OLD_JOB, {}, build_history(10, 0.1, earlier="failed")),
     "no number": ("", OLD_JOB, {}, [DEPLOYED, build_record("x", "failed")]),
     "superseded": ("H19.release", OLD_JOB, {}, [build_record(1, "superseded")]),
     "under way": ("", OLD_JOB, {}, [DEPLOYED, build_record(10, "pending-upgrade", 4)]),
@@ -133,6 +155,72 @@ def test_the_newest_revision_decides(monkeypatch, name):
     ctx.leave_out.assert_not_called()
 
 
+@pytest.mark.parametrize(
+    "metadata",
+    [
+        {"creationTimestamp": NOW.isoformat()},
+        {"deletionTimestamp": NOW.isoformat()},
+        {"annotations": {"helmcharts.helm.cattle.io/unmanaged": "true"}},
+    ],
+    ids=["new", "being deleted", "unmanaged"],
+)
+def test_a_chart_may_lack_its_release_on_purpose(monkeypatch, metadata):
+    monkeypatch.setattr(charts, "get_objects", lambda *_: [])
+    chart = build_chart(metadata, chart="app")
+    assert not list(charts._check_installations(build_context(build_page()), [chart]))
+
+
+@pytest.mark.parametrize(
+    ("check", "subject", "is_waived"),
+    [
+        ("H19.failed", "*", True),
+        ("H19.failed", "kube-system/app", True),
+        ("H19", "kube-system/app", True),
+        ("H19.incomplete", "kube-system/helm-install-app", True),
+        ("H19.failed", "kube-system/other", False),
+    ],
+)
+def test_the_waiver_of_an_earlier_code_covers_a_failed_release(check, subject, is_waived):
+    waiver = SimpleNamespace(check=check, object=subject, who="Ada", until=NOW.date())
+    finding = charts._build_release_finding(PendingChart(CHART), "")
+    assert apply_waivers(finding, [waiver], NOW.date()).waived is is_waived
+
+
+@pytest.mark.parametrize(("subject", "reason"), [("kube-system/app", "known"), ("a/b", None)])
+def test_a_roll_s_acceptance_of_a_failed_chart_covers_its_release(subject, reason):
+    finding = charts._build_release_finding(PendingChart(CHART), "")
+    assert _find_acceptance(finding, {f"H19.failed={subject}": "known"}) == reason
+
+
+@pytest.mark.parametrize(
+    ("namespace", "target", "code"),
+    [
+        ("charts", "platform", "H19.release"),
+        ("platform", "shop", "H19.release"),
+        ("charts", "shop", "H19.tenants"),
+    ],
+)
+def test_a_release_is_the_platform_s_if_either_namespace_is(monkeypatch, namespace, target, code):
+    chart = build_chart({"namespace": namespace}, targetNamespace=target)
+    monkeypatch.setattr(charts, "get_objects", lambda _, kind: [chart] if kind is HelmChart else [])
+    page = build_page(build_record(1, "failed"))
+    ctx = build_context(page, page)
+    ctx.cluster.platform_namespaces = ["platform"]
+    findings = summarize_tenants(charts.check_charts.__wrapped__(ctx), ["platform"])
+    assert [finding.code for finding in findings] == [code]
+
+
+@pytest.mark.parametrize("was_accepted", [False, True])
+def test_a_roll_stops_at_an_uninstalled_chart(monkeypatch, was_accepted):
+    objects = ({str(CHART): build_chart()}, {str(CHART): OLD_JOB})
+    monkeypatch.setattr(roll_charts, "_query_charts", build_query(objects))
+    roll = build_context(build_page())
+    roll.baseline = {}
+    roll.state.facts = {"health": {"failures": [f"H19.release {INSTALLER}"] * was_accepted}}
+    findings = run_query(MagicMock(), roll_charts.check_charts(roll))
+    assert ["Helm has no release" in finding for finding in findings] == [True] * (not was_accepted)
+
+
 def test_a_record_without_a_status_is_not_deployed():
     record = {"metadata": {"labels": {"name": "app", "version": "1"}}}
     release = find_newest_release(build_chart(), [decode(json.dumps(record), Object)])
@@ -157,7 +245,6 @@ def test_every_page_of_the_records_is_requested_without_contents(spec, path):
 @pytest.mark.parametrize(
     ("status", "body", "reason"),
     [
-        (200, build_page(), "Helm has no record of kube-system/app"),
         (403, {}, "the user may not list secrets in kube-system"),
         (406, {}, "the server cannot list secrets without their contents"),
         (500, {"message": "no matching key was found"}, "the API server cannot decrypt secrets"),

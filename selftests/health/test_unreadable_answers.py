@@ -40,6 +40,7 @@ class UniformClient(SimpleNamespace):
     ("reply", "status"),
     [
         pytest.param(Reply(stderr="sudo: a password is required\n", rc=1), 403, id="refused"),
+        pytest.param(Reply(""), 200, id="empty"),
         pytest.param(Reply("<html>\n"), 200, id="html"),
         pytest.param(Reply("{}\n"), 200, id="empty-object"),
     ],

@@ -2,7 +2,14 @@
 
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.repeatable import Condition
-from rke2_acceptance.roll_checks import preflight, rancher, rollback, snapshots, target
+from rke2_acceptance.roll_checks import (
+    preflight,
+    rancher,
+    rollback,
+    snapshots,
+    stored_versions,
+    target,
+)
 from rke2_acceptance.roll_checks.context import RollContext
 from rke2_acceptance.roll_checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
@@ -116,6 +123,17 @@ def test_snapshot_copy(roll: RollContext) -> None:
 def test_removed_apis(roll: RollContext) -> None:
     """No API that the target removes is in use."""
     roll.require(target.check_removed_apis)
+
+
+@before.gate(
+    "stored-versions",
+    stop="The API server would refuse the target's CRDs. Migrate them before the first server.",
+    kinds=UPGRADE,
+    acceptable=True,
+)
+def test_stored_versions(roll: RollContext) -> None:
+    """The target keeps the stored versions of the snapshot CRDs."""
+    roll.require(stored_versions.check_stored_versions)
 
 
 @before.gate(

@@ -10,7 +10,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.health.results import RESULTS, get_findings, get_measurements
+from rke2_acceptance.applylog.health.results import (
+    RESULTS,
+    get_findings,
+    get_measurements,
+    list_unchecked_portions,
+)
 from rke2_acceptance.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.queries.findings import Finding, Level
@@ -250,6 +255,26 @@ class HealthHistory(msgspec.Struct):
             record = replace(record, started=record.started + timedelta(seconds=offset))
         if "::" not in record.gate:
             self.get(record.identity, record.gate).add(record, self.count_drills(record.gate))
+
+
+def update_open_results(earlier: list[GateRecord], latest: GateRecord) -> list[GateRecord]:
+    """Return the results of a check that did not pass and are not yet cleared, oldest first.
+
+    A run cannot clear a failure if it could not check a portion that the failed run did check.
+    """
+    unchecked = list_unchecked_portions(latest)
+
+    def stays_open(record: GateRecord) -> bool:
+        is_out_of_reach = not unchecked <= list_unchecked_portions(record)
+        if record.verdict is Verdict.FAIL:
+            return is_out_of_reach or latest.verdict not in {Verdict.PASS, Verdict.FAIL}
+        # An inconclusive attempt is replaced by the next one, unless only the former had SSH.
+        return is_out_of_reach and latest.is_api_only and not record.is_api_only
+
+    still_open = list(filter(stays_open, earlier))
+    if latest.verdict in {Verdict.FAIL, Verdict.UNKNOWN}:
+        still_open.append(latest)
+    return still_open
 
 
 def _parse_optional_time(value: Any) -> datetime | None:

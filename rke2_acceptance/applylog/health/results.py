@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
 
 import msgspec
 
-from rke2_acceptance.applylog.record import list_or_empty
+from rke2_acceptance.applylog.record import dict_or_empty, list_or_empty
+from rke2_acceptance.findings.verdicts import Verdict
+from rke2_acceptance.inventory.access import is_lack_of_access
+from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.queries.context import VALUES, Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
@@ -24,6 +27,8 @@ VERSIONS: Final = "rke2_versions"
 """The key in a check's `facts` that holds the distinct versions of the kubelets."""
 LEFT_OUT: Final = "left_out"
 """The key in a check's `facts` that gives the reason for each portion that it left out."""
+WHOLE_CHECK: Final = ""
+"""The portion that stands for a whole check or gate."""
 
 
 class _RequiredFields(TypedDict):
@@ -83,6 +88,26 @@ def parse_findings(facts: Mapping[str, Any]) -> list[Finding]:
         Finding("").copy_with(**{_ATTRIBUTES[key]: value for key, value in row.items()})
         for row in _decode(facts.get(RESULTS), _LoggedFields)
     ]
+
+
+def list_unchecked_portions(record: GateRecord) -> frozenset[str]:
+    """Return the portions that the cluster may well have, but that the run could not reach."""
+    reasons = dict_or_empty(record.facts.get(LEFT_OUT))
+    return frozenset(name for name, reason in reasons.items() if is_lack_of_access(str(reason)))
+
+
+def is_left_out(record: GateRecord) -> bool:
+    """Return whether a check has passed only because it left all its portions out.
+
+    The log has no verdict for that. A health check shows it by having no value, and a gate of a
+    roll by leaving out `WHOLE_CHECK`.
+    """
+    portions = dict_or_empty(record.facts.get(LEFT_OUT))
+    if not portions or record.verdict is not Verdict.PASS or get_findings(record):
+        return False
+    if check := find_check(record.gate):
+        return check.may_measure_nothing and not record.facts.get(VALUES)
+    return WHOLE_CHECK in portions
 
 
 def get_measurements(record: GateRecord) -> list[Measurement]:

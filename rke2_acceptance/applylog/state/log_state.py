@@ -18,7 +18,7 @@ from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health import compact
 from rke2_acceptance.applylog.health.compact import is_compact
-from rke2_acceptance.applylog.health.history import HealthHistory
+from rke2_acceptance.applylog.health.history import HealthHistory, update_open_results
 from rke2_acceptance.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.applylog.record import (
     API_ONLY_FIELD,
@@ -209,7 +209,7 @@ class LogState:
         self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
         self.checks: dict[str, GateRecord] = {}
-        self.checks_with_hosts: dict[str, GateRecord] = {}  # the same, of the runs with SSH
+        self.open_checks: dict[str, list[GateRecord]] = {}  # failures that no later run has cleared
         self.rolls = RollHistory()
         self.restores = RestoreHistory()
         self.open_restore = ""  # the id of the gated restore that has not ended
@@ -275,8 +275,9 @@ class LogState:
                 # It says nothing about the cluster, and would stay open long after the first start.
                 return
             self.checks[check.key] = check
-            if not check.is_api_only:
-                self.checks_with_hosts[check.key] = check
+            self.open_checks[check.key] = update_open_results(
+                self.open_checks.get(check.key, []), check
+            )
             self.health.add(check)
         elif line.kind is LineKind.STEP and str(line.fields.get("step")).startswith(BEGIN):
             self.health.drills += 1

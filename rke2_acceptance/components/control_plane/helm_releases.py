@@ -38,6 +38,9 @@ _DECRYPTION_ERRORS: Final = (
     b"not transformable",
 )
 _MAX_LABEL_LENGTH: Final = 63
+_LOOPS: Final = ((5, 180.0), (9, 1800.0))
+"""So many successful revisions within so many seconds are a loop. Helm keeps only ten records."""
+RELEASES_PORTION: Final = "Helm's releases"
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +52,7 @@ class Release:
         created: When Helm began to apply it.
         follows_failure: Whether the revision before it has failed.
         timeout: The seconds that Helm waits for one operation on it.
+        successes: When Helm began to apply each recorded revision that it has completed.
     """
 
     revision: int
@@ -56,6 +60,7 @@ class Release:
     created: datetime
     follows_failure: bool
     timeout: float
+    successes: tuple[datetime, ...] = ()
 
     def __str__(self) -> str:
         text = f"revision {self.revision} of its Helm release has the status {self.status}"
@@ -72,6 +77,11 @@ class Release:
     def is_pending(self) -> bool:
         """Return whether Helm is applying it, or was interrupted while it did."""
         return self.status.startswith("pending-")
+
+    def is_looping(self, now: datetime) -> bool:
+        """Return whether Helm has lately upgraded it more often than a person would."""
+        ages = [(now - created).total_seconds() for created in self.successes]
+        return any(sum(age <= seconds for age in ages) >= count for count, seconds in _LOOPS)
 
     def has_failed(self, now: datetime, grace_period: float = 0) -> bool:
         """Return whether it is neither deployed nor a first attempt that is still in time.
@@ -101,19 +111,10 @@ class Releases:
     missing: list[Reference] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
 
-    def explain_unchecked(self) -> dict[str, str]:
-        """Return the reason for each portion that was not checked.
-
-        Monitoring compares the portions between runs, so only the reasons name charts.
-        """
-        portions = {}
-        if self.unreadable:
-            reasons = list(dict.fromkeys(self.unreadable.values()))
-            portions["Helm's releases"] = format_first_names(reasons, 3)
-        if self.missing:
-            names = format_first_names([sanitize(str(chart), 200) for chart in self.missing], 3)
-            portions["charts without a release"] = f"Helm has no record of {names}"
-        return portions
+    def explain_unchecked(self) -> str:
+        """Return why some releases could not be listed, or "" if all could."""
+        reasons = list(dict.fromkeys(self.unreadable.values()))
+        return format_first_names(reasons, 3) if reasons else ""
 
 
 def request_bundled_releases(cluster: Cluster) -> KubeGet:
@@ -153,6 +154,11 @@ def find_newest_release(chart: HelmChart, records: Iterable[Object]) -> Release 
         created=by_revision[revisions[0]].exists_since,
         follows_failure="failed" in statuses[1:],
         timeout=chart.timeout,
+        successes=tuple(
+            record.exists_since
+            for record in by_revision.values()
+            if record.labels.get("status") in {"deployed", "superseded"}
+        ),
     )
 
 

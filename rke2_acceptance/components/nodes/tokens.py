@@ -80,7 +80,7 @@ class Tokens(Observer):
         if stored:
             counts = Counter(token.password for token in stored.values())
             return max(stored.items(), key=lambda row: (row[1].modified, counts[row[1].password]))
-        if key != "token":
+        if key != "token" and len(reasons) < len(results):
             return (yield from self.current.subquery(servers, "token"))
         hint = Diagnose(f"on the servers: sudo ls -l {DATA_DIR}/server/token")
         missing = Finding("no server has stored the cluster's token", hint=hint)

@@ -291,8 +291,8 @@ H19.incomplete:
 H19.release:
   policy: [caused-by-waiting-chart, ended-by-chart-upgrade]
   meaning: >-
-    Helm has failed or is stuck, so the chart is old or partly upgraded. Its Job may complete all
-    the same.
+    Helm has failed, is stuck or has no release, so the chart is old, partly upgraded or not
+    installed. Its Job may complete all the same.
   limit: >-
     A first attempt may be pending for the chart's `timeout`, which is 5 minutes by default, or for
     {transition} s while its Job runs.
@@ -305,6 +305,16 @@ H19.release:
     that Job, so reading its log may take several tries. Do not delete the HelmChart or set
     its failurePolicy to reinstall, because both uninstall the release.
   effects: [changes-etcd]
+
+H19.loop:
+  policy: []
+  meaning: Helm upgrades a chart again and again, which loads the API server and etcd.
+  limit: It warns at 5 successful revisions within 3 minutes, or 9 within 30 minutes.
+  repair: >-
+    Find what keeps changing the HelmChart or its HelmChartConfig, such as a GitOps tool or
+    manifests that differ between the servers. If nothing does, look in RKE2's release notes for a
+    fix of its Helm controller.
+  effects: [harmless]
 
 H20.claim:
   policy: [user-activity-if-pending]

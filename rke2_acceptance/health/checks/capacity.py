@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     get_level_for_age,
@@ -164,9 +165,13 @@ def check_disruption_budgets(ctx: HealthContext) -> Iterator[Finding]:
 @needs_api
 def check_namespaces(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the namespaces that stay Terminating."""
+    namespaces = get_objects(ctx, NamespaceObject)
+    if not namespaces:
+        observed = "the API lists no namespace, although kube-system always exists"
+        raise InconclusiveError(Finding(observed, diagnose=("kubectl get namespaces",)))
     deleted = [
         (namespace, seconds_since(ctx, namespace.metadata.deletion_due))
-        for namespace in get_objects(ctx, NamespaceObject)
+        for namespace in namespaces
         if namespace.metadata.deletion_due
     ]
     ctx.record(Measurement("terminating_namespaces", len(deleted)))

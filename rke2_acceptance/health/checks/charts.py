@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.control_plane.charts import PendingChart, list_pending_charts
+from rke2_acceptance.components.control_plane.charts import (
+    NO_RELEASE_MESSAGE,
+    PendingChart,
+    is_disabled,
+    list_pending_charts,
+)
 from rke2_acceptance.components.control_plane.helm_releases import (
+    RELEASES_PORTION,
+    Releases,
     read_releases,
     request_bundled_releases,
 )
+from rke2_acceptance.findings.repairs import Effect
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
@@ -18,10 +27,11 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
 )
 from rke2_acceptance.health.causes import workload_cause
+from rke2_acceptance.health.policy import is_tenant_namespace
 from rke2_acceptance.inventory.access import NOT_CHECKED
 from rke2_acceptance.messages.text import format_age
 from rke2_acceptance.queries.context import Measurement
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Level, Urgency, declare_steps
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import get_nodes, get_objects
 from rke2_acceptance.queries.kube.workloads import Job
@@ -34,6 +44,8 @@ if TYPE_CHECKING:
 
 _NEW_JOB_SECONDS: Final = 600.0
 """The controller keeps replacing the Job of a failed release, so that Job is never older."""
+_LIST_SKEW_SECONDS: Final = 30.0
+"""The releases may have been listed this much earlier than the Jobs."""
 
 
 @needs_api
@@ -51,7 +63,23 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
             expected="expected at least rke2-coredns",
             diagnose=("kubectl -n kube-system get addons,helmcharts",),
         )
-    # The charts alone can show a failure, even if the Jobs cannot be listed.
+    # A chart belongs to the platform if its own namespace or that of its release does.
+    namespaces = {
+        _get_cause(chart): chart.release_namespace
+        for chart in charts
+        if is_tenant_namespace(chart.namespace, ctx.cluster.platform_namespaces)
+    }
+    for finding in chain(_check_conditions(charts), _check_installations(ctx, charts)):
+        yield finding.copy_with(namespace=namespaces.get(finding.cause, finding.namespace))
+
+
+def _get_cause(chart: HelmChart) -> str:
+    """Return the cause that all findings about the chart share."""
+    return workload_cause(PendingChart(chart.metadata).installer)
+
+
+def _check_conditions(charts: list[HelmChart]) -> Iterator[Finding]:
+    """Yield the charts that report a failure themselves, which needs no other request."""
     for chart in list_pending_charts(charts, (), {}):
         if chart.failure:
             yield build_object_finding(
@@ -62,14 +90,13 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
                 details=(str(chart.failure),),
                 cause=workload_cause(chart.installer),
             )
-    yield from _check_installations(ctx, charts)
 
 
 def _check_installations(ctx: HealthContext, charts: list[HelmChart]) -> Iterator[Finding]:
     """Yield the charts whose Job is stuck, or whose release has failed whatever its Job says."""
     releases = read_releases(ctx, charts)
-    for portion, reason in releases.explain_unchecked().items():
-        ctx.leave_out(portion, f"{NOT_CHECKED}{reason}")
+    if reason := releases.explain_unchecked():
+        ctx.leave_out(RELEASES_PORTION, f"{NOT_CHECKED}{reason}")
     # A release can show a failure even if the Jobs cannot be listed.
     jobs: list[Job] = []
     with suppress(InconclusiveError):
@@ -86,9 +113,42 @@ def _check_installations(ctx: HealthContext, charts: list[HelmChart]) -> Iterato
             if chart.release.is_pending:
                 detail += f"; it began {format_age(seconds_since(ctx, chart.release.created))} ago"
             yield _build_release_finding(chart, detail)
-    yield from _check_logs(ctx, releases.unreadable, get_objects(ctx, Job))
+    yield from _check_loops(ctx, releases)
+    jobs = get_objects(ctx, Job)
+    yield from _check_missing_releases(ctx, charts, jobs, releases.missing)
+    yield from _check_logs(ctx, releases.unreadable, jobs)
     if releases.errors:
         raise InconclusiveError(releases.errors[0])
+
+
+def _check_loops(ctx: HealthContext, releases: Releases) -> Iterator[Finding]:
+    """Warn about the charts that Helm upgrades successfully again and again."""
+    for name, release in releases.newest.items():
+        if release.is_looping(ctx.now):
+            message = "Helm keeps upgrading the chart"
+            detail = f"its release has reached revision {release.revision}"
+            finding = _build_finding("H19.loop", PendingChart(name), message, detail)
+            yield finding.copy_with(level=Level.WARN, urgency=Urgency.AT_RISK)
+
+
+def _check_missing_releases(
+    ctx: HealthContext, charts: list[HelmChart], jobs: list[Job], missing: list[Reference]
+) -> Iterator[Finding]:
+    """Yield the charts that have no release, unless they are being installed right now."""
+    jobs_by_name = {str(job): job for job in jobs}
+    charts_by_name = {str(chart): chart for chart in charts}
+    for chart in list_pending_charts(charts, jobs, {}, missing):
+        if not chart.lacks_release:
+            continue
+        if job := jobs_by_name.get(str(chart.installer)):
+            completion = job.status.find("Complete", "True")
+            completed = (completion.last_transition_time if completion else None) or job.started
+            is_new = seconds_since(ctx, completed) < min(_LIST_SKEW_SECONDS, ctx.limits.transition)
+        else:
+            is_new = is_recent(ctx, charts_by_name[str(chart.name)].metadata.exists_since)
+        if not is_new:
+            fix = declare_steps(Effect.CHANGES_ETCD, *chart.reinstall_hint.splitlines())
+            yield _build_release_finding(chart, NO_RELEASE_MESSAGE).copy_with(fix=fix)
 
 
 def _is_overdue(ctx: HealthContext, chart: PendingChart, job: Job) -> bool:
@@ -122,7 +182,14 @@ def _check_logs(
 
 def _build_release_finding(chart: PendingChart, detail: str) -> Finding:
     """Return the finding that Helm has failed or is stuck."""
-    return _build_finding("H19.release", chart, "Helm has not applied the chart", detail)
+    finding = _build_finding("H19.release", chart, "Helm has not applied the chart", detail)
+    # Such a chart was reported with these codes before this one existed.
+    earlier_names = (
+        ("H19", str(chart.name)),
+        ("H19.failed", str(chart.name)),
+        ("H19.incomplete", str(chart.installer)),
+    )
+    return finding.copy_with(waivable_as=earlier_names)
 
 
 def _build_finding(code: str, chart: PendingChart, message: str, *details: str) -> Finding:
@@ -140,9 +207,4 @@ def _build_finding(code: str, chart: PendingChart, message: str, *details: str) 
 
 def _is_coredns_disabled(ctx: HealthContext) -> bool:
     """Return whether a server disables rke2-coredns, as a cluster without any chart must."""
-    # Each value of `--disable` can be a list.
-    return any(
-        "rke2-coredns" in value
-        for node in get_nodes(ctx).values()
-        for value in node.read_arguments().get("disable", ())
-    )
+    return any(is_disabled("rke2-coredns", node) for node in get_nodes(ctx).values())

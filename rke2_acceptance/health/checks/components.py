@@ -23,6 +23,7 @@ from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks.vip import check_one_holder
 from rke2_acceptance.health.evictions import check_evictions, group_evicted_pods
 from rke2_acceptance.health.rates import MIN_OBSERVATIONS, measure_process_growth, measure_share
+from rke2_acceptance.inventory.access import NOT_CHECKED
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import format_count
 from rke2_acceptance.queries.context import Measurement, node_cause
@@ -121,6 +122,9 @@ def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Ready nodes whose kubelet is unreachable from the API server, or in trouble."""
     reachable = 0
     evicted = group_evicted_pods(ctx)
+    if not any(node.is_ready for node in get_nodes(ctx).values()):
+        ctx.leave_out("the kubelets", f"{NOT_CHECKED}no node is Ready")
+        return
     for name, result in query_kubelets(ctx, "metrics", ctx.hosts, _KUBELET_SERIES):
         reachable += isinstance(result, HttpResponse) and result.status == 200
         yield from ctx.isolate(name, _check_kubelet(ctx, name, result, evicted.get(name, [])))

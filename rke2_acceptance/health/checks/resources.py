@@ -16,7 +16,7 @@ from rke2_acceptance.health.rates import forecast_hours, measure_increase, measu
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Fix, Level, Urgency, declare_steps
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import require_executed, require_success
+from rke2_acceptance.queries.results import ParseError, require_executed, require_success
 from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
@@ -88,6 +88,8 @@ class Resources(Observer):
         rows = (line.split() for line in require_success(result).text.splitlines())
         # Of several mounts on the same directory, the last one is visible.
         options = {row[1].replace(r"\040", " "): row[3].split(",") for row in rows}
+        if not options:
+            raise ParseError("/proc/mounts lists no file system")
         return {target for target in options if _READ_ONLY.intersection(options[target])}
 
     @query

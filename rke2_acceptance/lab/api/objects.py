@@ -115,6 +115,7 @@ _BUILT_IN_TYPES = (
     ResourceType("HelmChart", "helm.cattle.io/v1"),
     ResourceType("CiliumIdentity", "cilium.io/v2", namespaced=False),
     ResourceType("APIService", "apiregistration.k8s.io/v1", namespaced=False),
+    ResourceType("CustomResourceDefinition", "apiextensions.k8s.io/v1", ("crd",), namespaced=False),
     ResourceType("ETCDSnapshotFile", "k3s.cattle.io/v1", namespaced=False),
     ResourceType(
         "MutatingWebhookConfiguration", "admissionregistration.k8s.io/v1", namespaced=False

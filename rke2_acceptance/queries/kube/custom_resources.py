@@ -10,12 +10,15 @@ from msgspec import field
 from rke2_acceptance.queries.kube.model import Object, Selector, Status, Struct, Time
 from rke2_acceptance.queries.kube.pod_model import ContainerSpec, Toleration
 
+_UNMANAGED_ANNOTATION: Final = "helmcharts.helm.cattle.io/unmanaged"
 _DEFAULT_HELM_TIMEOUT_SECONDS: Final = 300.0
 _SECONDS_BY_UNIT: Final = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 _DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|h|m|s)")
 
 
 class _HelmChartSpec(Struct, frozen=True):
+    chart: str = ""
+    chart_content: str = ""
     target_namespace: str = ""
     driver: str = ""
     timeout: str | float = ""
@@ -28,6 +31,16 @@ class HelmChart(Object, frozen=True):
     path: ClassVar[str] = "/apis/helm.cattle.io/v1/helmcharts"
     spec: _HelmChartSpec = _HelmChartSpec()
     status: Status = Status()
+
+    @property
+    def is_unmanaged(self) -> bool:
+        """Return whether an annotation tells the controller to leave it alone."""
+        return _UNMANAGED_ANNOTATION in self.metadata.annotations
+
+    @property
+    def has_chart(self) -> bool:
+        """Return whether it names or embeds a chart. The controller ignores it otherwise."""
+        return bool(self.spec.chart or self.spec.chart_content)
 
     @property
     def release_namespace(self) -> str:
@@ -45,6 +58,18 @@ class HelmChart(Object, frozen=True):
         parts = _DURATION_PART.findall(str(self.spec.timeout))
         seconds = sum(float(number) * _SECONDS_BY_UNIT[unit] for number, unit in parts)
         return seconds or _DEFAULT_HELM_TIMEOUT_SECONDS
+
+
+class _DefinitionStatus(Struct, frozen=True):
+    stored_versions: tuple[str, ...] = ()
+
+
+class CustomResourceDefinition(Object, frozen=True):
+    """A CRD. Its status lists every version in which etcd may still hold an object."""
+
+    kind_name: ClassVar[str] = "CustomResourceDefinition"
+    path: ClassVar[str] = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    status: _DefinitionStatus = _DefinitionStatus()
 
 
 class _SnapshotSpec(Struct, frozen=True):

@@ -9,6 +9,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 from urllib.parse import quote
 
+from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.events import Event
 from rke2_acceptance.queries.kube.model import MetadataPage, ObjectT, Page, decode
@@ -197,8 +199,9 @@ def _summarize_once(
 
 
 def _summarize_pods(items: Iterator[PodObject]) -> list[PodSummary]:
-    """Return the summary of each pod but the network test's, and raise ParseError for none."""
+    """Return the summary of each pod but the network test's. No pod at all is inconclusive."""
     pods = summarize_pods(pod for pod in items if not is_network_test_namespace(pod.namespace))
     if not pods:
-        raise ParseError("the list has no pod, although kube-system always has some")
+        observed = "the API lists no pod, although kube-system always has some"
+        raise InconclusiveError(Finding(observed, hint=Diagnose("kubectl get pods -A")))
     return pods

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import get_findings, get_measurements
+from rke2_acceptance.applylog.health.results import get_findings, get_measurements, is_left_out
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.messages.text import format_count
 from rke2_acceptance.queries.findings import Level
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.queries.context import Measurement
 
+LEFT_OUT_STATUS: Final = "LEFT OUT"
+"""Shown in place of PASS for a check that has left all its portions out."""
 _BYTE_UNITS: Final = ("bytes", "KiB", "MiB", "GiB", "TiB")
 _SYMBOLS: Final = {"percent": "%", "seconds": "s", "hours": "h"}
 _ACRONYMS: Final = {
@@ -39,7 +41,9 @@ _SHARES: Final = {
 
 
 def get_status(record: GateRecord) -> str:
-    """Return the verdict of a check, or WARN if it passed with a warning."""
+    """Return the verdict of a check. A pass is WARN with a warning, and may be left out."""
+    if is_left_out(record):
+        return LEFT_OUT_STATUS
     warned = any(finding.level is Level.WARN for finding in get_findings(record))
     return Level.WARN.value if warned and record.verdict is Verdict.PASS else record.verdict.value
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import get_findings
+from rke2_acceptance.applylog.health.results import get_findings, is_left_out
 from rke2_acceptance.health.permissions import MISSING_PERMISSIONS_CAUSE
 from rke2_acceptance.inventory.access import NOT_CHECKED
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
@@ -61,7 +61,8 @@ class HealthScreen(Screen):
             self._write(textwrap.wrap(overview, get_terminal_width(), break_on_hyphens=False))
         if self._verbose == 0 and summary.records:
             totals = _format_totals(summary.records, summary.cards)
-            self._write(map(_format_row, summary.records) if passed else [totals])
+            measured = [record for record in summary.records if not is_left_out(record)]
+            self._write(map(_format_row, measured) if passed else [totals])
         records = summary.records
         if self._verbose == 0 and _lacks_permissions(records):
             # Such a user never sees all checks pass, and one card stands for the UNKNOWN ones.

@@ -15,6 +15,7 @@ import pytest
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.describe import Attestation
 from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.health.results import is_left_out
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.restore import ACCEPTED
@@ -28,7 +29,7 @@ from rke2_acceptance.report import layout
 from rke2_acceptance.report.advice import add_target_options, parse_target_options
 from rke2_acceptance.report.cards import CardStatus, format_gate_names
 from rke2_acceptance.report.findings import as_list, format_finding_headline, get_record_findings
-from rke2_acceptance.report.left_out import format_left_out_lines
+from rke2_acceptance.report.left_out import explain_unmeasured, format_left_out_lines
 from rke2_acceptance.report.run_summary import (
     NOT_DUE,
     VERDICT_ORDER,
@@ -291,7 +292,9 @@ class Screen:
         worst_count = sum(record.verdict is worst.verdict for record in records)
         nodes = f"{worst_count} of {self._expected_counts[worst.gate]}" if worst.node else ""
         margin = f"  {worst.verdict}  {worst.gate}  ".ljust(self._gate_id_width + 10)
-        if worst.verdict.satisfies_dependents:
+        if is_left_out(worst):
+            lines = layout.wrap_text("  left out  ", f"{worst.gate}: {explain_unmeasured(worst)}")
+        elif worst.verdict.satisfies_dependents:
             lines = layout.wrap_text(margin, self._describe_satisfied_gate(worst, nodes))
         else:
             # An accepted gate gets no card that would explain it.

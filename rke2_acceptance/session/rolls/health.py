@@ -28,6 +28,7 @@ from rke2_acceptance.queries.findings import (
     require_no_findings,
 )
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX
 from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.roll_checks.context import find_acceptance
 from rke2_acceptance.roll_checks.maintenance import is_repaired
@@ -234,7 +235,12 @@ def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | Non
             for entry, reason in accepted.items()
             if "=" in entry or entry == finding.code
         }
-    return find_acceptance(accepted, names, [finding.where])
+    reason = find_acceptance(accepted, names, [finding.where])
+    if reason is None and finding.code == "H19.release":
+        # Such a chart was reported as `H19.failed`, by its own name, before this code existed.
+        chart = finding.where.replace(f"/{HELM_JOB_PREFIX}", "/", 1)
+        return find_acceptance(accepted, [*names, "H19.failed"], [chart])
+    return reason
 
 
 def _report(findings: Sequence[Finding]) -> Findings:

@@ -33,7 +33,7 @@ TARGET_GATES: Final = frozenset(
     f"before.{name}"
     for name in (
         *("target", "known-release", "etcd-version", "removed-apis", "target-settings"),
-        *("plans", "plan-selector", "release-label"),
+        *("stored-versions", "plans", "plan-selector", "release-label"),
     )
 )
 _MAX_NAMES: Final = 8

@@ -49,8 +49,8 @@ def test_the_etcd_of_a_release(release, etcd):
     ("current", "target", "steps"),
     [
         ("36.3", "36.4", []),
-        ("33.5", "33.13", ["33.10+rke2r3"]),
-        ("33.5", "34.5", ["33.10+rke2r3"]),
+        ("33.5", "33.13", ["33.9"]),
+        ("33.5", "34.5", ["33.9"]),
         ("33.7+rke2r2", "34.5", []),
         ("32.5", "33.11", ["32.13"]),
         ("32.5", "33.10", []),
@@ -74,6 +74,8 @@ def test_every_step_of_every_path_is_allowed():
         for old, new in pairwise([start, *map(Rke2Version.parse, path)]):
             assert old < new
             assert new == target or not RELEASES.is_prime_only(new)
+            dropped = RELEASES.find_dropped_crd_version(new)
+            assert new == target or not (dropped and dropped.uninstalls_chart(new))
             assert new.minor - old.minor <= 1
             assert not RELEASES.find_unmet_upgrade(RELEASES.get_etcd(old), new)
 
@@ -87,6 +89,23 @@ def test_only_public_releases_are_advised(public, prime):
     assert not RELEASES.is_prime_only(version(public))
     assert str(version(public)) in RELEASES.plan_path(version("29.1"), version("34.5"), None)
     assert RELEASES.plan_path(version("29.1"), version(prime), None)[-1] == str(version(prime))
+
+
+@pytest.mark.parametrize(
+    ("releases", "outcome"),
+    [
+        ("29.1 30.8 30.14+rke2r2 31.4 31.11 32.0 32.7 32.13 33.3 33.9 34.5 35.2", "keeps"),
+        ("30.9 30.14 31.5 31.10 32.1 32.6 32.13+rke2r2 33.0 33.2", "uninstalls"),
+        ("33.10-rc1+rke2r1 33.13 34.6 34.9 35.3 35.6 36.0 36.2", "uninstalls"),
+        ("33.13+rke2r2 34.10 35.7 36.3 37.0 40.0", "retries"),
+    ],
+)
+def test_what_a_release_does_to_crds_that_have_stored_v1alpha1(releases, outcome):
+    for release in map(version, releases.split()):
+        if row := RELEASES.find_dropped_crd_version(release):
+            assert outcome == ("uninstalls" if row.uninstalls_chart(release) else "retries")
+        else:
+            assert outcome == "keeps"
 
 
 def test_an_external_datastore_needs_no_step_for_etcd():

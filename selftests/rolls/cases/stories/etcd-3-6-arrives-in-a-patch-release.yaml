@@ -4,4 +4,4 @@ then: [upgrade before --to=v1.33.13+rke2r2]
 with:
   faults: [rke2-version: v1.33.5+rke2r1, etcd-version: "3.5.21"]
 stops: {before.etcd-version: FAIL}
-says: ["upgrade the cluster to v1.33.10+rke2r3, then to v1.33.13+rke2r2"]
+says: ["upgrade the cluster to v1.33.9+rke2r1, then to v1.33.13+rke2r2"]

@@ -6,7 +6,6 @@ exception is a wiped server: it has shown the right machine ID, but has no CA le
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +14,7 @@ from rke2_acceptance.discovery.nodes import UNKNOWN_MACHINE_ID
 from rke2_acceptance.discovery.storage import verify_nodes
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.edits import format_machine_id_removal
 from rke2_acceptance.inventory.schema.writer import render_inventory
 from rke2_acceptance.messages.text import format_first_names
 from rke2_acceptance.queries.finding_codes import FindingCode
@@ -89,11 +89,10 @@ class Draft:
             advice = [] if is_explained else [*problem.details, *problem.hint.splitlines()]
             return [problem.observed, *advice]
         is_unknown = node.machine_id == UNKNOWN_MACHINE_ID
-        script = f"/- name: {node.name}$/,/machine_id:/{{/machine_id:/d;}}"
         return [
             "an etcd member whose machine ID is not known" if is_unknown else problem.observed,
             "Only if you are sure that this host is that node, allow sudo there:",
-            shlex.join(["sed", "-i.bak", script, str(path)]),
+            format_machine_id_removal(path, node.name),
         ]
 
 

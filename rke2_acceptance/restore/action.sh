@@ -132,7 +132,7 @@ execute() {
 
 describe_wait() {
     case ${step%% *} in
-        stop | restart) echo "RKE2 and its processes have stopped" ;;
+        stop | restart | keep-cluster) echo "RKE2 and its processes have stopped" ;;
         stop-all) echo "RKE2 has stopped, and rke2-killall.sh has ended every pod" ;;
         refresh*) echo "the platform's containers have ended, and their pods are back" ;;
         save-snapshot | new-snapshot) echo "the snapshot is saved" ;;

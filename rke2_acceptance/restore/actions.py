@@ -45,10 +45,16 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Something is in progress. The condition is worded to follow "waiting until"."""
+    """Something is in progress.
+
+    Attributes:
+        condition: What has to happen. It is worded to follow "waiting until".
+        reason: What was observed instead.
+    """
 
     condition: str
     hint: str = ""
+    reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)

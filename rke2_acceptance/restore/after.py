@@ -28,9 +28,10 @@ from rke2_acceptance.queries.kube.objects import parse_response
 from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.restore import baselines, conditions, restarts, scripts, settings, takeover
+from rke2_acceptance.restore import conditions, members, restarts, scripts, settings, takeover
 from rke2_acceptance.restore.private_files import show_private_files
 from rke2_acceptance.restore.summary import record_summary
+from rke2_acceptance.restore.takeover_commands import show_exits
 from rke2_acceptance.roll_checks.skips import leave_out_nodes
 
 if TYPE_CHECKING:
@@ -57,7 +58,11 @@ def get_running_cluster(ctx: RestoreContext) -> Cluster:
 def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield a finding for each node that was not started, or has a guard or a changed `server`."""
     observation = ctx.observation
-    yield from conditions.check_nodes_accounted_for(observation)
+    if findings := list(members.check_servers(ctx.attempt, observation)):
+        # Whatever else is left depends on what those nodes are.
+        show_exits(ctx)
+        yield from findings
+        return
     started = {state.name for state in observation.list_marked(ctx.attempt.id, "started")}
     if not ctx.attempt.has_reset:
         yield Finding("the snapshot has not been restored", hint=_RUN_NEXT)
@@ -65,6 +70,9 @@ def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
     for name, state in observation.nodes.items():
         if name not in started and not (state.is_server or state.is_held or ctx.attempt.version):
             # The cluster runs without this agent's restart, so the gate `complete` reports it.
+            continue
+        if name not in started and ctx.attempt.is_over and not state.is_held:
+            # This node has joined after the end of the restore.
             continue
         if name not in started:
             yield Finding("was not started by this restore", where=name, hint=_RUN_NEXT)
@@ -83,7 +91,6 @@ def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
 def check_one_etcd_cluster(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield findings unless the running servers are the voters of one etcd without an alarm."""
     cluster = get_running_cluster(ctx)
-    yield from baselines.check_restore_not_overwritten(ctx.attempt, ctx.observation)
     yield from conditions.check_quorum(cluster, ctx.observation)
     states = [ctx.observation.nodes[node.name] for node in cluster.etcd_nodes]
     ctx.facts["servers"] = list(map(conditions.describe_server, states))
@@ -125,7 +132,8 @@ def check_journal_since_start(ctx: RestoreContext, node: Node) -> Findings:
     # A server that has joined by itself was running before the restore recorded its start.
     if unit_start := ctx.query(Units).rke2_in_utc(node).started:
         with suppress(ParseError):
-            since = min(since, int(parse_start_time(unit_start).timestamp()))
+            running_since = int(parse_start_time(unit_start).timestamp())
+            since = min(since or running_since, running_since)
     read_journal = partial(ctx.query(Journals).for_node.refresh, node, since)
     if not ctx.request.may_wait:
         return check_journal_clean(read_journal(), ctx.limits, 0)
@@ -201,7 +209,7 @@ def _check_nothing_stale(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield a finding for each node whose kubelet or platform may have a stale cache."""
     attempt = ctx.attempt
     observation = ctx.observation
-    for state in observation.list_unmarked(attempt.id, "started"):
+    for state in () if attempt.is_over else observation.list_unmarked(attempt.id, "started"):
         yield Finding("has not been restarted since the reset", where=state.name, hint=_RUN_NEXT)
     for name in observation.unreachable_agents:
         hint = f"once it answers, {_RUN_NEXT}\n{conditions.format_off_hint(name)}"
@@ -318,14 +326,14 @@ def check_stranded_pods(pods: Sequence[PodSummary], off: Collection[str]) -> Ite
     for pod in pods:
         if pod.node in off and not pod.finished and pod.owner not in {"DaemonSet", "Node"}:
             stranded.setdefault(pod.workload, []).append(pod)
-    for workload, members in stranded.items():
-        first = members[0]
+    for workload, group in stranded.items():
+        first = group[0]
         is_down = workload not in served and not first.runs_to_completion
-        names = format_first_names([f"{pod.name} on {pod.node}" for pod in members], 3)
+        names = format_first_names([f"{pod.name} on {pod.node}" for pod in group], 3)
         observed = f"has pods that are stranded on nodes that are off: {names}"
         steps = [
             pod.kubectl("delete", "pod", "--wait=false")
-            for pod in members[:3]
+            for pod in group[:3]
             if pod.owner == "ReplicaSet" and not pod.deletion_due
         ]
         if steps:

@@ -19,10 +19,12 @@ from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 
 _ATTEMPT_FILE: Final = "attempt.json"
+_SIGHTINGS_FILE: Final = "sightings.json"
 _SHARED_FIELDS: Final = (
     *("revision", "began_by", "snapshot_name", "nodes", "uid", "off", "destroyed", "accepted"),
     *("baselines", "follows_manual_reset", "outdated_hashes", "plans", "removed_nodes"),
-    *("returned", "restart_round", "old_peer_ids"),
+    *("returned", "restart_round", "old_peer_ids", "old_member_ids", "is_overwritten"),
+    *("sightings", "accepted_sightings"),
     *("step_number", "step_title", "had_quorum", "is_over", "database_indexes"),
 )
 
@@ -64,6 +66,11 @@ class Attempt(msgspec.Struct, kw_only=True):
             server's database. The snapshot is the database of `server` at that index.
         old_peer_ids: The member ID of each other server before the reset. It is empty unless the
             reset keeps the IDs of the cluster and of `server`. See `reused_ids.py`.
+        old_member_ids: The same for every restore, as far as `before` could read them.
+        is_overwritten: Whether a step has seen that the old servers overwrote the restored data.
+        sightings: When each lost server was last seen running before the reset, in seconds on the
+            servers' clocks. See `sightings.py`.
+        accepted_sightings: The latest of those times for which the loss was accepted.
         had_quorum: Whether any API server was ready when the attempt began.
         follows_manual_reset: Whether etcd was reset by hand during a restore that this replaces.
         returned: The servers that may be serving their old data, as last seen since the reset.
@@ -110,6 +117,10 @@ class Attempt(msgspec.Struct, kw_only=True):
     baselines: dict[str, Baseline] = {}
     database_indexes: dict[str, int] = {}
     old_peer_ids: dict[str, int] = {}
+    old_member_ids: dict[str, int] = {}
+    is_overwritten: bool = False
+    sightings: dict[str, int] = {}
+    accepted_sightings: dict[str, int] = {}
     had_quorum: bool = False
     follows_manual_reset: bool = False
     returned: tuple[str, ...] = ()
@@ -132,6 +143,15 @@ class Attempt(msgspec.Struct, kw_only=True):
         """Return whether the snapshot was made from the database of a surviving server."""
         return bool(self.database_indexes)
 
+    @property
+    def unaccepted_sightings(self) -> list[str]:
+        """Return the servers that are declared off, and whose writes nobody has given up."""
+        return sorted(
+            name
+            for name, seen_at in self.sightings.items()
+            if name in self.off and seen_at > self.accepted_sightings.get(name, 0)
+        )
+
     def accepts(self, risk: str, node: str) -> bool:
         """Return whether the risk was accepted for this node, or for all of them."""
         return risk in self.accepted or f"{risk} {node}" in self.accepted
@@ -139,6 +159,8 @@ class Attempt(msgspec.Struct, kw_only=True):
     def encode_shared(self) -> bytes:
         """Return the fields that the servers keep, as one line of JSON."""
         fields = {name: getattr(self, name) for name in _SHARED_FIELDS}
+        # The step `reset` reads this, because its line may have been printed before a sighting.
+        fields["may_lose_writes"] = bool(self.unaccepted_sightings)
         return msgspec.json.encode(fields, order="deterministic")
 
     def adopt_shared(self, other: "Attempt") -> None:
@@ -179,9 +201,27 @@ class Workspace:
 
     def load(self) -> Attempt | None:
         """Return the latest attempt, or None if `before` has never passed here."""
-        path = self.path / _ATTEMPT_FILE
+        return self._load(_ATTEMPT_FILE)
+
+    def save_sightings(self, attempt: Attempt) -> None:
+        """Store the sightings apart, because a colleague's `status` has no attempt to store."""
+        excerpt = Attempt(
+            id=attempt.id,
+            digest=attempt.digest,
+            sightings=attempt.sightings,
+            accepted_sightings=attempt.accepted_sightings,
+        )
+        self.write(_SIGHTINGS_FILE, msgspec.json.encode(excerpt).decode())
+
+    def load_sightings(self) -> Attempt | None:
+        """Return an attempt that has only what `save_sightings` has stored, or None."""
+        return self._load(_SIGHTINGS_FILE)
+
+    def _load(self, name: str) -> Attempt | None:
+        """Return the attempt in a file, or None if there is no such file."""
+        path = self.path / name
         try:
-            content = PrivateDirectory(self.path).read(_ATTEMPT_FILE) if path.exists() else None
+            content = PrivateDirectory(self.path).read(name) if path.exists() else None
             return None if content is None else msgspec.json.decode(content, type=Attempt)
         except (OSError, LedgerError, msgspec.DecodeError) as error:
             hint = Fix("delete it and run `restore before` again, which adopts the nodes' attempt")

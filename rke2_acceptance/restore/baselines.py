@@ -99,33 +99,6 @@ def check_no_manual_reset(attempt: Attempt, observation: Observation) -> Iterato
             )
 
 
-def check_restore_not_overwritten(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
-    """Yield a finding if the old cluster has taken the restored server back as its member.
-
-    `reused_ids.py` explains how that happens. Their database has the server's earlier name, until
-    its etcd restarts. It also has the IDs of the old members, which no join gives out again.
-    """
-    for state in observation.list_marked(attempt.id, "reset"):
-        peers = [member for member in state.members if member.node != state.name]
-        signs = [
-            f"etcd lists {peer.node} with the member ID that it had before the reset"
-            for peer in peers
-            if peer.id == attempt.old_peer_ids.get(peer.node)
-        ]
-        signs += [
-            f"etcd lists it as {member.name}, but the reset named it {state.member_name}"
-            for member in state.members
-            if member.node == state.name and state.member_name not in {"", member.name}
-        ]
-        if "started" in state.markers and peers and signs:
-            yield Finding(
-                "the old servers have overwritten the restored data with their own",
-                where=state.name,
-                details=[signs[0], "the restore is undone, and so is every write since the reset"],
-                hint=f'to restore again, add `--replace="{attempt.id}: REASON"` to `before`',
-            )
-
-
 def _format_manual_rejoin(attempt: Attempt, state: NodeState) -> str:
     """Return the two ways on after a reset by hand."""
     return (

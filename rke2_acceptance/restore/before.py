@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final
 
@@ -24,13 +25,14 @@ from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.queries.results import parse_stdout, require_success
-from rke2_acceptance.restore import baselines, conditions, takeover
+from rke2_acceptance.restore import baselines, conditions, members, sightings, takeover
 from rke2_acceptance.restore.attempt import Attempt, create_attempt_id
 from rke2_acceptance.restore.observation import RestoreObserver
 from rke2_acceptance.restore.rollback_checks import check_rollback_prepared
 from rke2_acceptance.restore.scripts import SYSTEM_PATHS
 from rke2_acceptance.restore.settings import check_correctable
 from rke2_acceptance.restore.summary import record_summary
+from rke2_acceptance.restore.takeover_commands import show_exits
 from rke2_acceptance.rolls.version import parse_kubernetes_version
 
 if TYPE_CHECKING:
@@ -61,6 +63,38 @@ def begin_attempt(ctx: RestoreContext) -> None:
         ctx.warn(
             f"{name} is unreachable. The restore is incomplete until it has restarted that agent."
         )
+
+
+def check_nodes_known(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield the findings about the nodes, with the advice that fits a restore which is open."""
+    findings = list(conditions.check_nodes_accounted_for(ctx.observation))
+    if earlier := _find_open_attempt(ctx):
+        # What this command sees must be remembered, even if the command fails.
+        run = replace(ctx.run, attempt=earlier, has_checked_sightings=True)
+        earlier_ctx = replace(ctx, run=run)
+        takeover.remember_sightings(earlier_ctx)
+        if earlier.id == ctx.run.taken_over_id:
+            earlier.off = ctx.attempt.off
+            earlier.destroyed = ctx.attempt.destroyed
+            findings = list(members.check_servers(earlier, ctx.observation))
+            show_exits(earlier_ctx)
+        elif ctx.request.keeps_data:
+            returns = sightings.check_lost_servers_are_silent(earlier, ctx.observation)
+            findings = list(returns) or findings
+    yield from findings
+
+
+def _find_open_attempt(ctx: RestoreContext) -> Attempt | None:
+    """Return the restore that is open on the nodes or on this workstation, as it was decided."""
+    stored = ctx.run.workspace.load()
+    attempt = stored if stored and not stored.is_over else None
+    for record in _list_unfinished(ctx)[:1]:
+        if not (attempt and attempt.id == record.id):
+            attempt = record.to_attempt()
+    if attempt:
+        attempt.adopt_shared(takeover.find_newest_copy(ctx, attempt.id) or attempt)
+        takeover.merge_sightings(ctx, attempt, attempt.id)
+    return attempt
 
 
 def _take_over(ctx: RestoreContext, attempt_id: str) -> None:
@@ -356,7 +390,9 @@ def check_attempt_is_only_one(ctx: RestoreContext) -> Iterator[Finding]:
         is_unused = not (stored.id in used or stored.is_over or stored.has_reset)
         is_same = _is_same_restore(stored, attempt) and stored.replaces == attempt.replaces
         attempt.id = stored.id if is_unused and is_same else create_attempt_id(ctx.now)
-    attempt.earlier_ids = tuple(sorted({*seen, *attempt.replaces} - {"", attempt.id}))
+    # A server that is off can come back with a restore that the others have only in their history.
+    ended = {entry.record.id for entry in ctx.observation.history if entry.is_over}
+    attempt.earlier_ids = tuple(sorted({*seen, *ended, *attempt.replaces} - {"", attempt.id}))
     if attempt.id == stored.id:
         _keep_earlier_findings(attempt, stored)
         attempt.has_reset = stored.has_reset
@@ -446,7 +482,13 @@ def open_attempt(ctx: RestoreContext) -> None:
     attempt.began_by = attempt.began_by or ctx.run.operator
     attempt.snapshot_name = attempt.snapshot_name or Path(attempt.snapshot_file).name
     baselines.record_baselines(attempt, ctx.observation)
+    taken_at = ctx.contents.taken_at
+    last_write = taken_at.timestamp() if taken_at else 0.0
+    sightings.inherit_sightings(attempt, takeover.list_copies(ctx), last_write)
+    takeover.remember_sightings(ctx)
     takeover.save_attempt(ctx)
+    for finding in sightings.check_no_writes_lost(attempt, ctx.observation):
+        ctx.show("note", [f"`next` will stop, because {finding.headline}."])
     ctx.log_progress()
     record_summary(ctx)
     ctx.facts["attempt"] = {"id": attempt.id, "server": attempt.server, "sha256": attempt.digest}

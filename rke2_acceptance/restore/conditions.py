@@ -39,8 +39,17 @@ def format_reset_hint(server: NodeState) -> str:
 
 def wait_for_command(state: NodeState) -> Wait:
     """Return the wait for a printed command that is still running."""
-    hint = f"on {state.name}: ps -ef --forest\nif it hangs, as an unmount can, reboot {state.name}"
+    hint = f"on {state.name}: ps -ef --forest"
+    # The restored etcd may need a server that has started.
+    if not (state.is_server and "started" in state.markers):
+        hint += f"\nif it hangs, as an unmount can, reboot {state.name}"
     return Wait(f"the command on {state.name} has ended", hint)
+
+
+def describe_abandonment(attempt: Attempt) -> Finding:
+    """Return the finding about a restore that someone has given up."""
+    hint = "`rke2-acceptance restore abandon` shows what is left of the way back"
+    return Finding(f"restore {attempt.id} was abandoned", hint=hint)
 
 
 def has_stopped_server(attempt_id: str, observation: Observation) -> bool:

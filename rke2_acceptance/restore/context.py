@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
+
+from msgspec import structs
 
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.restore import ACCEPTED, HEADLINE, OPEN_RESTORE, ROWS
@@ -16,10 +18,11 @@ from rke2_acceptance.messages.text import sanitize
 from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.queries.prefetch import RefreshingClient
+from rke2_acceptance.restore import members
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.conditions import format_acceptance_hint
 from rke2_acceptance.restore.observation import RestoreObserver
-from rke2_acceptance.restore.positions import read_positions
+from rke2_acceptance.restore.positions import read_positions, read_recorded_members
 from rke2_acceptance.restore.survivors import is_comparison_due
 
 if TYPE_CHECKING:
@@ -73,6 +76,8 @@ class RestoreRun:
         attempt: The stored attempt, or during `before` the one that its gates are filling in.
         taken_over_id: The open restore whose decisions `before` has adopted.
         settled: In a takeover, the gates of `before` that are past asking, and who passed them.
+        rejoined: The servers that are declared off, but that this step has found to be members.
+        has_checked_sightings: Whether this step has looked for lost servers at least once.
         roll_digest: In a rollback, the SHA-256 that the roll has recorded for its snapshot.
     """
 
@@ -92,6 +97,8 @@ class RestoreRun:
     verification: Verification = field(default_factory=Verification)
     taken_over_id: str = ""
     settled: Mapping[str, str] = field(default_factory=dict)
+    rejoined: set[str] = field(default_factory=set)
+    has_checked_sightings: bool = False
     roll_digest: str = ""
 
 
@@ -123,13 +130,29 @@ class RestoreContext(Context):
         return self.run.verification.contents
 
     def observe(self) -> Observation:
-        """Observe the nodes again."""
+        """Observe the nodes again. A server that has rejoined is no longer declared off."""
         client = PathLookupClient(self.cluster, RefreshingClient(self.run.client))
         observer = RestoreObserver(self.cluster, client)
         observation = observer.observe(self.attempt, needs_agents=self.request.is_rollback)
         if is_comparison_due(self.attempt, observation):
             observation = read_positions(self.cluster, client, observation)
+        # In a takeover, `before` gives the attempt its id only in a later gate.
+        attempt = structs.replace(self.attempt, id=self.attempt.id or self.run.taken_over_id)
+        for first in observation.list_marked(attempt.id, "reset"):
+            if members.needs_recorded_members(attempt, observation, first):
+                recorded = read_recorded_members(self.cluster, client, observation, first.name)
+                observation = replace(observation, recorded_members=recorded)
         self.run.observation = observation
+        running = members.list_running_members(attempt, observation)
+        if rejoined := [state.name for state in running if state.name in attempt.off]:
+            for name in rejoined:
+                self.log_step(f"let {name} take part again, because etcd lists it as a member")
+            self.show(
+                "note", [f"No longer declared off, as etcd's members: {', '.join(rejoined)}."]
+            )
+            self.run.rejoined.update(rejoined)
+            self._withdraw_declarations()
+            return self.observe()
         return observation
 
     def require_unless_accepted(self, *checks: Check | Iterable[str]) -> None:
@@ -189,9 +212,13 @@ class RestoreContext(Context):
         attempt.accepted |= sign(request.accepted)
         attempt.destroyed |= sign(request.destroyed)
         attempt.off = attempt.destroyed | attempt.off | sign(request.off)
-        for name in request.back:
-            attempt.off.pop(name, None)
-            attempt.destroyed.pop(name, None)
+        self._withdraw_declarations()
+
+    def _withdraw_declarations(self) -> None:
+        """Let the servers take part that the operator has brought back, or that have rejoined."""
+        for name in (*self.request.back, *self.run.rejoined):
+            self.attempt.off.pop(name, None)
+            self.attempt.destroyed.pop(name, None)
 
     def authorize(self) -> None:
         """Log the authorization of the API's downtime (the runbook's P4), and start its window."""

@@ -11,7 +11,16 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.killall import check_killall_is_safe
 from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.restore import baselines, conditions, reused_ids, rollback, settings, survivors
+from rke2_acceptance.restore import (
+    baselines,
+    conditions,
+    members,
+    reused_ids,
+    rollback,
+    settings,
+    sightings,
+    survivors,
+)
 from rke2_acceptance.restore.actions import (
     Action,
     Decision,
@@ -101,8 +110,7 @@ class _Restore:
 
     def list_decisions(self) -> Iterator[Decision | None]:
         """Yield the decision for each step of the restore, in order."""
-        yield build_stop(survivors.check_lost_servers_stay_lost(self.attempt, self.observation))
-        yield build_stop(conditions.check_nodes_accounted_for(self.observation))
+        yield build_stop(members.check_servers(self.attempt, self.observation))
         yield build_stop(conditions.check_no_other_attempt(self.attempt, self.observation))
         yield build_stop(self._check_attempt_can_continue())
         yield from self._wait_for_running_commands()
@@ -110,10 +118,8 @@ class _Restore:
             if self.attempt.is_over and self.list_unmarked("record"):
                 # These nodes were added or rebuilt after the restore, so it must not stop them.
                 return
-            yield build_stop(
-                baselines.check_restore_not_overwritten(self.attempt, self.observation)
-            )
-            yield self._admit_joined_servers()
+            yield members.build_admission(self.attempt, self.observation)
+            yield build_stop(members.check_members_recorded(self.attempt, self.observation))
             yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
             yield self._prepare_returned_servers()
             yield self._guard_nodes()
@@ -129,6 +135,7 @@ class _Restore:
         yield build_stop(baselines.check_no_manual_reset(self.attempt, self.observation))
         yield build_stop(baselines.check_databases_exist(self.attempt, self.observation.servers))
         yield build_stop(survivors.check_quorum_stays_lost(self.attempt, self.observation))
+        yield build_stop(sightings.check_no_writes_lost(self.attempt, self.observation))
         yield build_stop(self._check_authorized())
         if "off-majority" not in self.attempt.accepted:
             yield build_stop(
@@ -159,8 +166,7 @@ class _Restore:
         replace = f'the lead may begin again: add `--replace="{attempt.id}: REASON"` to `before`'
         has_reset = attempt.has_reset or bool(self.list_marked("started"))
         if self.list_marked("cancelled") or (attempt.is_over and not has_reset):
-            hint = "`rke2-acceptance restore abandon` shows what is left of the way back"
-            yield Finding(f"restore {attempt.id} was abandoned", hint=hint)
+            yield conditions.describe_abandonment(attempt)
         elif attempt.server not in self.observation.nodes:
             yield Finding(f"{attempt.server}, the server to restore on, is off", hint=replace)
         elif has_reset and not self.list_marked("reset"):
@@ -223,23 +229,6 @@ class _Restore:
             note="RKE2 keeps running, but cannot start again until its turn, even after a reboot.",
         )
 
-    def _admit_joined_servers(self) -> Action | None:
-        """Return the action for the servers that were off, and that someone has rejoined by hand.
-
-        Without its database, such a server could not join again beside its own old member.
-        """
-        members = {member.node for member in self.first.members}
-        commands = tuple(
-            NodeCommand(state.name, step)
-            for state in self.list_unmarked("started", "stopping", "stopped")
-            if state.name in members and state.has_database and "started" in self.first.markers
-            if not (state.has_old_script and state.record.id == self.attempt.id)
-            for step in ("guard", "admit")
-        )
-        return (
-            Action("Record the servers that have rejoined already", commands) if commands else None
-        )
-
     def _prepare_returned_servers(self) -> Action | None:
         """Return one action for the servers that were off, since their old etcd must not linger.
 
@@ -247,7 +236,9 @@ class _Restore:
         """
         commands: list[NodeCommand] = []
         for state in () if self.attempt.version else self.list_unmarked("record"):
-            commands += [NodeCommand(state.name, step) for step in ("guard", "stop", "set-aside")]
+            commands.append(NodeCommand(state.name, "guard"))
+            commands.append(self._build_plain_stop(state))
+            commands.append(NodeCommand(state.name, "set-aside"))
             if not any(settings.check_correctable(self.cluster, self.attempt, state)):
                 commands += settings.list_corrections(self.cluster, self.attempt, state)
         title = "Guard and stop the servers that are back, and set their databases aside"
@@ -351,9 +342,14 @@ class _Restore:
     def _build_stop_command(self, state: NodeState) -> NodeCommand:
         """Return the command that stops a node. The `stop` of release 0.4.0 always runs killall."""
         if not self._needs_killall(state):
-            return NodeCommand(state.name, "stop")
+            return self._build_plain_stop(state)
         arguments = ("with-volumes",) if "volumes" in self.attempt.accepted else ()
         return NodeCommand(state.name, "stop" if state.has_old_script else "stop-all", arguments)
+
+    def _build_plain_stop(self, state: NodeState) -> NodeCommand:
+        """Return `stop`. A new server may join before that is run, and must then refuse it."""
+        may_join = state.is_server and not state.has_database and self.list_marked("started")
+        return NodeCommand(state.name, "stop", ("empty",) if may_join else ())
 
     def _check_killall(self, state: NodeState) -> Iterator[Finding]:
         """Yield a finding for each reason why the node may not run rke2-killall.sh."""

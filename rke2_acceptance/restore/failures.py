@@ -14,6 +14,8 @@ from rke2_acceptance.queries.known_causes import Log
 from rke2_acceptance.restore.conditions import format_acceptance_hint, format_off_hint
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from rke2_acceptance.restore.attempt import Attempt
     from rke2_acceptance.restore.commands import CommandFailure
     from rke2_acceptance.restore.context import RestoreContext
@@ -32,10 +34,18 @@ _API_STEPS: Final = frozenset({"hold-plan", "readmit", "delete-node", "new-snaps
 _RELEASING_STEPS: Final = frozenset({"cancel", "undo", "reinstall", "finish"})
 
 
-def describe_failure(attempt: Attempt, failure: CommandFailure) -> Finding:
-    """Return the finding about a command that is due again because it has failed."""
+def describe_failure(
+    attempt: Attempt, failure: CommandFailure, members: Collection[str] = ()
+) -> Finding:
+    """Return the finding about a command that is due again because it has failed.
+
+    Args:
+        attempt: The restore.
+        failure: The command and its errors.
+        members: The servers that the restored etcd lists, which must not be powered off.
+    """
     message = failure.message or f"exit status {failure.status}"
-    way_around = _find_way_around(attempt, failure)
+    way_around = _find_way_around(attempt, failure, members)
     if failure.step == "restart-again" and "registration address" in message:
         way_around = (
             "if that server is gone, name a running one as `server` in the settings of "
@@ -45,7 +55,7 @@ def describe_failure(attempt: Attempt, failure: CommandFailure) -> Finding:
     return Finding(f"`{failure.step}` failed", where=failure.node, details=[message], hint=hint)
 
 
-def _find_way_around(attempt: Attempt, failure: CommandFailure) -> str:
+def _find_way_around(attempt: Attempt, failure: CommandFailure, members: Collection[str]) -> str:
     """Return what the operator can do if the cause of the failure cannot be removed."""
     if webhook := _WEBHOOK.search(failure.message):
         return (
@@ -58,7 +68,12 @@ def _find_way_around(attempt: Attempt, failure: CommandFailure) -> str:
         return "the restored cluster runs, and `rke2-acceptance health` shows what it lacks"
     if failure.step in _RELEASING_STEPS:
         return 'if that cannot be corrected, see "Remove a guard by hand" in recovery.md'
-    if failure.node != attempt.server:
+    if failure.node in members:
+        way_on = (
+            f"etcd may need {failure.node} for its quorum, so remove the cause while it runs\n"
+            f'otherwise the lead may add `--replace="{attempt.id}: REASON"` to `before`'
+        )
+    elif failure.node != attempt.server:
         way_on = format_off_hint(failure.node)
     else:
         way_on = f'to use another server, add `--replace="{attempt.id}: REASON"` to `before`'

@@ -143,6 +143,8 @@ record_attempt() {
         mark reset-signs "$(list_reset_signs)"
         [ "$ROLE" = agent ] || printf "%s\n" "$SHARED" | write_file "$HERE/shared.json" || exit
         mark procedure 2
+        # This tells the suite that the script has the step keep-cluster, which older ones lack.
+        mark can-keep-cluster
         mark round "$ROUND"
         mark record "$RECORD"
     fi
@@ -261,10 +263,13 @@ require_running() {
     require_no_manual_reset
 }
 # A server that was wiped has no runc, so its ports alone show that nothing is left.
+stop_control_plane() { { [ ! -e "$DATA_DIR/bin/runc" ] || end_control_plane; } && retry 5 is_down; }
+# The argument `empty` says that the server had no database. With one, it may be a voter by now.
 step_stop() {
     require_running
+    [ "$1" != empty ] || ! has_database || refuse "this server has joined etcd meanwhile"
     stop_unit
-    if ! { { [ ! -e "$DATA_DIR/bin/runc" ] || end_control_plane; } && retry 5 is_down; }; then
+    if ! stop_control_plane; then
         mark needs-killall
         refuse "the control plane's containers could not be identified and ended"
     fi
@@ -302,6 +307,8 @@ step_reset() {
     require_no_running_reset
     require_no_manual_reset
     require_version "$VERSION"
+    ! grep -qsF "\"may_lose_writes\":true" "$HERE/shared.json" ||
+        refuse "a lost server has run since the database was copied"
     for ADDRESS in $PEER_ADDRESSES; do
         ! is_port_open "$ADDRESS/2380" || refuse "etcd runs on $ADDRESS"
     done
@@ -471,6 +478,8 @@ step_readmit() {
 step_delete_node() {
     require_started
     require_first_time "deleted-$1"
+    # RKE2 removes a server's etcd member together with its Node.
+    ! list_members | grep -qE "\"$1-[0-9a-f]{8}\"" || refuse "etcd lists a member for $1"
     run_kubectl delete node "$1" --wait=false && mark "deleted-$1"
 }
 step_new_snapshot() {
@@ -533,6 +542,26 @@ step_discard_reset() {
     rm -f "$HERE/reset.env"
     sync "$DATA_DIR/server/db" && mv -T "$HERE/reset" "$HERE/discarded-reset" && sync "$HERE"
 }
+# The old servers have overwritten the restored data, which the control plane still has in its
+# caches. The arguments are the addresses of the voters that must keep the quorum meanwhile.
+step_keep_cluster() {
+    require_current
+    require_first_time kept-cluster
+    for ADDRESS in "$@"; do
+        is_port_open "$ADDRESS/2380" || refuse "etcd does not answer on $ADDRESS"
+    done
+    mark cancelled
+    stop_unit
+    stop_control_plane || refuse "the control plane's containers could not be identified and ended"
+    # The old cluster knows only the old member of a server that has joined the restored one.
+    if [ "$ROLE" = peer ] && [ -e "$OLD_DATABASE" ]; then
+        [ ! -e "$DATABASE" ] || mv -T "$DATABASE" "$DATABASE-restored-$ID" || exit
+        mv -T "$OLD_DATABASE" "$DATABASE" && sync "$DATA_DIR/server/db" || exit
+    fi
+    require_startable
+    rm -f "$HERE/restarted" "$HERE/no-containers"
+    mark_started && start_unit && mark kept-cluster
+}
 # The argument `joins` says that the own configuration of this server names another one.
 step_undo() {
     step_cancel
@@ -563,6 +592,8 @@ shift
 "$FUNCTION" "$@" || exit
 if echo "$STEP" | grep -qxE "reset|start|start-again|restart|restart-again"; then
     echo "$NODE: $STEP has begun, and \`restore next\` waits for its result" >&2
+elif [ "$STEP" = keep-cluster ]; then
+    echo "$NODE: $STEP has begun, and \`restore abandon\` waits for its result" >&2
 else
     echo "$NODE: $STEP done" >&2
 fi

@@ -28,7 +28,9 @@ from rke2_acceptance.components.restore.reset import (
     get_reset_unit_name,
 )
 from rke2_acceptance.drills.units import TransientUnit
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.inventory.edits import format_machine_id_removal
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import Finding, Fix, split_into_findings
 from rke2_acceptance.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.queries.kube.configuration import Secret
 from rke2_acceptance.queries.kube.model import parse_object
@@ -43,7 +45,7 @@ from rke2_acceptance.queries.results import (
     require_executed,
     require_success,
 )
-from rke2_acceptance.restore import restarts, scripts
+from rke2_acceptance.restore import members, restarts, scripts
 from rke2_acceptance.restore.parsing import OBJECT_NAME, parse_node_state
 from rke2_acceptance.restore.settings import get_probe_target
 from rke2_acceptance.restore.state import (
@@ -56,7 +58,7 @@ from rke2_acceptance.restore.state import (
 from rke2_acceptance.roll_checks.plans import Plan, parse_plans
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from rke2_acceptance.inventory.access import Rke2Paths
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -78,13 +80,15 @@ class RestoreObserver(Observer):
         present = [node for node in self.cluster.nodes if node.name not in attempt.off]
         results = yield {node.name: or_unknown(self._read_node(node, attempt)) for node in present}
         nodes = {name: state for name, state in results.items() if isinstance(state, NodeState)}
-        unreachable = {name: results[name].reason for name in results if name not in nodes}
+        unreachable = self._list_reasons(results)
         optional = () if needs_agents or attempt.version else self.cluster.workers
         agents = {
             node.name: unreachable.pop(node.name) for node in optional if node.name in unreachable
         }
         answering = yield from self._probe_off_servers(attempt, list(nodes.values()))
         observation = Observation(now, nodes, unreachable, answering, unreachable_agents=agents)
+        if answering and any({"reset", "started"} <= state.markers for state in nodes.values()):
+            observation = yield from self._read_off_servers(attempt, observation)
         first = next(iter(observation.list_marked(attempt.id, "reset")), None)
         if first is None:
             archived = observation.list_marked(attempt.id, "saved")
@@ -123,6 +127,30 @@ class RestoreObserver(Observer):
         request = build_local_readyz_command(self.cluster, server.name, path)
         result = yield replace(request, secret=True)
         return parse_stdout(require_success(result), parse_response, quote=False)
+
+    def _read_off_servers(self, attempt: Attempt, observation: Observation) -> Query[Observation]:
+        """Add the servers that are declared off but answer, because they may have rejoined."""
+        results = yield {
+            name: or_unknown(self._read_node(self.cluster.node(name), attempt))
+            for name in observation.answering
+        }
+        states = {name: state for name, state in results.items() if isinstance(state, NodeState)}
+        reasons = self._list_reasons(results)
+        return replace(observation, off_servers=states, unreadable_off_servers=reasons)
+
+    def _list_reasons(self, results: Mapping[str, NodeState | Unknown]) -> dict[str, str]:
+        """Return why nodes could not be read. For a new machine, that includes the correction."""
+        reasons = {}
+        for name, result in results.items():
+            if not isinstance(result, Unknown):
+                continue
+            reasons[name] = result.reason
+            cause = split_into_findings(result.reason)[0]
+            if cause.code == FindingCode.OTHER_MACHINE and not self.cluster.discovered:
+                command = format_machine_id_removal(self.cluster.source.absolute(), name)
+                advice = f"if you are sure that this host is the new {name}, remove its machine_id:"
+                reasons[name] = cause.copy_with(hint=Fix(f"{advice}\n{command}"))
+        return reasons
 
     def _read_node(self, node: Node, attempt: Attempt) -> Query[NodeState]:
         """Return the state of one node."""
@@ -237,9 +265,13 @@ class RestoreObserver(Observer):
         self, server: NodeState, attempt: Attempt, observation: Observation
     ) -> Query[RestoredObjects]:
         """Return what needs attention in the restored API of this server."""
-        # The restored server checks its own password only after it has started.
+        # The restored server, or one that has joined by itself, runs even with a rejected password.
         joining = [state.node for state in observation.list_unmarked(attempt.id, "started")]
-        joining.append(self.cluster.node(attempt.server))
+        joining += [
+            state.node
+            for state in observation.list_marked(attempt.id, "started")
+            if state.is_server and (state.name == attempt.server or "stopped" not in state.markers)
+        ]
         read = partial(self.read_api.subquery, server.node)
         registered, plans, rejections = yield (
             read(RegisteredNode.path, parse_nodes),
@@ -257,6 +289,8 @@ class RestoreObserver(Observer):
             if any(node.get_label(f"plan.upgrade.cattle.io/{name}") != "disabled" for node in nodes)
         ]
         expected = {node.name for node in self.cluster.nodes} - attempt.destroyed.keys()
+        # Deleting a server's Node would remove its etcd member.
+        expected |= members.list_member_nodes(attempt, observation)
         gone = {*attempt.removed_nodes, *attempt.destroyed}
         absent = [
             node.name

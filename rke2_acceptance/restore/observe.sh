@@ -3,7 +3,6 @@
 export LC_ALL=C
 label() { sed "s/^/$1 /"; }
 SERVER_DIR=$DATA_DIR/server
-TLS=$SERVER_DIR/tls/etcd
 ID=$(cat "$STATE_DIR/current" 2>/dev/null)
 
 # The order matters. If the marker of a reset is seen and the lock is free after that, then its unit
@@ -48,13 +47,7 @@ if [ "$UNIT" = rke2-server.service ]; then
         fi
     done
     ls "$SEAL_DIR" 2>/dev/null | grep -E "^(sealed|reset|restored)-" | label drill
-    # The peer port lists the members even without a quorum or an API server.
-    MEMBERS=
-    for ADDRESS in $ETCD_ADDRESSES; do
-        [ "$MEMBERS" ] || MEMBERS=$(curl -sfg --http1.1 --noproxy "*" -m 3 --cacert "$TLS/peer-ca.crt" \
-            --cert "$TLS/peer-server-client.crt" --key "$TLS/peer-server-client.key" \
-            "https://$ADDRESS:2380/members")
-    done
-    printf "members %s\n" "$MEMBERS"
+    stat -c "database-time %Y" "$SERVER_DIR/db/etcd/name" 2>/dev/null
+    printf "members %s\n" "$(list_members)"
 fi
 echo "end yes"

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
 """Only such a name from a host or a snapshot may become part of a printed command."""
 _RECORD: Final = re.compile(r"[\w.-]+,[0-9a-f]{64},[\w.+-]*(,[\w-]+)*", re.ASCII)
+_PEER_URL: Final = re.compile(r"https://(?:(\w[\w.-]*)|\[([0-9a-fA-F:.]+)\]):\d+", re.ASCII)
 _MAX_VALUE_LENGTH: Final = 400
 
 
@@ -76,6 +77,7 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
         saved_digest="".join(lines["saved"]),
         uploaded_digest="".join(lines["uploaded"]),
         running_reset=get_text("running-reset"),
+        database_age=now - get_number("database-time") if lines["database-time"] else None,
         reset_age=now - get_number("reset", now),
         reset_status=get_number("reset-status") if lines["reset-status"] else None,
         restart_round=get_number("round") if lines["round"] else None,
@@ -104,12 +106,16 @@ def _parse_members(cluster: Cluster, text: str) -> tuple[EtcdMember, ...]:
 def build_member(cluster: Cluster, record: RecordedMember) -> EtcdMember:
     """Return a member with its node, and with whether a restore has given it its ID."""
     member = Member(id=record.id, peer_urls=record.peer_urls, name=record.name)
-    node = next(iter(find_member_nodes(member, cluster)), "")
+    # A new server may have the address of a lost one, so the member's name counts first.
+    nodes = find_member_nodes(member, cluster)
+    node = max(nodes, key=lambda name: record.name.rpartition("-")[0] == name, default="")
+    address = _PEER_URL.fullmatch("".join(record.peer_urls[:1]))
     name = sanitize(record.name, _MAX_VALUE_LENGTH)
     # etcd also hashes the cluster's token and the time of a join. RKE2's restore has neither.
     digest = hashlib.sha1("".join(record.peer_urls).encode(), usedforsecurity=False).digest()
     has_restored_id = record.id == int.from_bytes(digest[:8])
-    return EtcdMember(record.id, name, node, record.is_learner, has_restored_id)
+    host = address[1] or address[2] if address else ""
+    return EtcdMember(record.id, name, node, record.is_learner, has_restored_id, host)
 
 
 def _parse_history_entry(text: str) -> HistoryEntry | None:
@@ -130,7 +136,7 @@ def _parse_shared(text: str) -> Attempt | None:
         shared = msgspec.json.decode(text, type=Attempt)
     except (ValueError, msgspec.DecodeError, RecursionError):
         return Attempt()
-    names = (*shared.plans, *shared.removed_nodes)
+    names = (*shared.plans, *shared.removed_nodes, *shared.sightings)
     texts = (
         *(shared.began_by, shared.snapshot_name, shared.uid, *shared.nodes),
         *(

@@ -10,12 +10,13 @@ from rke2_acceptance.components.backup.member_database import RemoteFile, read_p
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import split_into_findings
 from rke2_acceptance.queries.secrets import without_traceback
+from rke2_acceptance.restore.parsing import build_member
 from rke2_acceptance.restore.survivors import find_database, list_survivors
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.prefetch import BatchClient
-    from rke2_acceptance.restore.state import Observation
+    from rke2_acceptance.restore.state import EtcdMember, Observation
 
 
 @without_traceback
@@ -34,6 +35,16 @@ def read_positions(
         except (SnapshotError, InconclusiveError) as error:
             unreadable[state.name] = describe_read_error(error)
     return replace(observation, positions=positions, unreadable_databases=unreadable)
+
+
+def read_recorded_members(
+    cluster: Cluster, client: BatchClient, observation: Observation, server: str
+) -> tuple[EtcdMember, ...]:
+    """Return the members that a server's database lists, or none if it cannot be read."""
+    if server not in observation.positions:
+        observation = read_positions(cluster, client, observation, only=server)
+    position = observation.positions.get(server)
+    return tuple(build_member(cluster, member) for member in position.members) if position else ()
 
 
 def describe_read_error(error: SnapshotError | InconclusiveError) -> str:

@@ -110,7 +110,7 @@ class Rejoin:
         yield self._unless_failed(hold_plans)
         yield from map(self._unless_failed, self._start_again(started_agents))
         yield from (
-            self._wait_until_joined(state)
+            self.wait_until_joined(state)
             for state in starting
             if state.start_age <= min(_AGENT_START_SECONDS, self.cluster.limits.peer_rejoin)
             and not state.is_unit_stopped
@@ -129,7 +129,7 @@ class Rejoin:
         yield from self._restart_platform()
         yield from self._start_again(started_agents)
         yield self._restart_agents_again(may_retry=True)
-        yield from map(self._wait_until_joined, starting)
+        yield from map(self.wait_until_joined, starting)
         yield self._start_agents(agents, may_redirect=True, may_retry=True)
         yield build_stop(finding for state in agents for finding in self._check_agent(state))
         yield build_stop(restarts.check_nothing_postponed(self.attempt, self.observation))
@@ -157,7 +157,7 @@ class Rejoin:
         if any(map(self._is_join_troubled, servers)):
             yield from self._restart_platform_early()
         yield from self._start_again(servers)
-        yield from map(self._wait_until_joined, servers)
+        yield from map(self.wait_until_joined, servers)
         yield self._wait_for_equal_members()
 
     def _is_join_troubled(self, server: NodeState) -> bool:
@@ -166,7 +166,7 @@ class Rejoin:
             return False
         if server.is_unit_stopped:
             return True
-        decision = self._wait_until_joined(server)
+        decision = self.wait_until_joined(server)
         is_slow = isinstance(decision, Wait) and server.start_age > _SERVER_JOIN_SECONDS
         # While one server joins, the earlier ones can be without a quorum.
         is_latest = all(
@@ -179,9 +179,9 @@ class Rejoin:
         servers = [state for state in self.started if state.node.runs_etcd]
         if len({frozenset(member.id for member in state.members) for state in servers}) <= 1:
             return None
-        if min(state.start_age for state in servers) <= self.cluster.limits.peer_rejoin:
-            return Wait("all servers list the same etcd members")
         details = [f"{state.name}: {conditions.format_members(state)}" for state in servers]
+        if min(state.start_age for state in servers) <= self.cluster.limits.peer_rejoin:
+            return Wait("all servers list the same etcd members", reason="; ".join(details))
         finding = Finding("the servers do not list the same etcd members", details=details)
         return Stop((finding,), has_failed=True)
 
@@ -216,7 +216,7 @@ class Rejoin:
                     observed, where=state.name, expected=f"expected {self.attempt.version}"
                 )
 
-    def _wait_until_joined(self, state: NodeState) -> Wait | Stop | None:
+    def wait_until_joined(self, state: NodeState) -> Wait | Stop | None:
         """Return a wait while a started node is joining, and a stop once that takes too long."""
         node = state.node
         if node.runs_etcd and state.name not in self.first.voters & state.voters:
@@ -230,8 +230,18 @@ class Rejoin:
         # A server that joins or reboots takes the quorum from the earlier ones for a while.
         age = min(other.start_age for other in self.started)
         if age <= self.cluster.limits.peer_rejoin:
-            return Wait(condition)
+            hint = format_unit_hint(state.name, get_rke2_unit_name(node))
+            return Wait(condition, hint, self._describe_wait(state))
         return _build_join_failure(state, f"timed out after {age} s waiting until {condition}")
+
+    def _describe_wait(self, state: NodeState) -> str:
+        """Return what keeps a started node from being ready, as far as the servers show that."""
+        running = {server.name for server in self.observation.servers if server.members}
+        if silent := sorted(self.first.voters - running):
+            return f"etcd does not answer on {', '.join(silent)}, and may have no quorum"
+        if state.is_server:
+            return conditions.describe_server(state)
+        return f"its unit is {state.unit_state}"
 
     def _hold_plans(self, server: NodeState) -> Action | None:
         """Return the action that keeps the upgrade controller from undoing a rollback."""

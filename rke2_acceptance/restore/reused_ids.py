@@ -10,8 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.restore.parsing import build_member
-from rke2_acceptance.restore.positions import read_positions
+from rke2_acceptance.restore.positions import read_recorded_members
 from rke2_acceptance.restore.survivors import list_survivors
 
 if TYPE_CHECKING:
@@ -26,7 +25,7 @@ _UNKNOWN_ID: Final = 0
 
 
 def record_old_peers(ctx: RestoreContext) -> None:
-    """Record the other members of the old cluster if the reset would keep that cluster's IDs."""
+    """Record the old cluster's members, and whether the reset would keep that cluster's IDs."""
     attempt = ctx.attempt
     if ctx.run.settled:
         # This is a takeover, and the server may have the restored database already.
@@ -39,6 +38,9 @@ def record_old_peers(ctx: RestoreContext) -> None:
     if is_repeated and server.shared:
         attempt.old_peer_ids |= server.shared.old_peer_ids
     member_lists = _read_member_lists(ctx)
+    attempt.old_member_ids = {
+        member.node: member.id for members in member_lists for member in members if member.node
+    }
     for members in member_lists:
         if any(member.node == server.name and member.has_restored_id for member in members):
             peers = (member for member in members if member.node not in {"", server.name})
@@ -55,18 +57,11 @@ def record_old_peers(ctx: RestoreContext) -> None:
 
 def _read_member_lists(ctx: RestoreContext) -> list[tuple[EtcdMember, ...]]:
     """Return the members that each server's etcd lists, or its database if etcd is not running."""
-    member_lists = []
-    for state in list_survivors(ctx.observation):
-        if state.members:
-            member_lists.append(state.members)
-            continue
-        observation = ctx.observation
-        if state.name not in observation.positions:
-            observation = read_positions(ctx.cluster, ctx.run.client, observation, only=state.name)
-        if position := observation.positions.get(state.name):
-            members = (build_member(ctx.cluster, member) for member in position.members)
-            member_lists.append(tuple(members))
-    return member_lists
+    return [
+        state.members
+        or read_recorded_members(ctx.cluster, ctx.run.client, ctx.observation, state.name)
+        for state in list_survivors(ctx.observation)
+    ]
 
 
 def check_cannot_be_overwritten(

@@ -3,11 +3,11 @@
 from typing import Final
 
 RISKS_BY_STEP: Final = {
-    "before": ("volumes", "undrained", "unstaged", "newer-data"),
+    "before": ("volumes", "undrained", "unstaged", "newer-data", "lost-writes"),
     "next": (
         *("quorum", "regained-quorum", "off-majority", "volumes", "killall", "unsaved"),
         *("undrained", "unstaged", "normal-start", "stale-caches", "vanished", "startup"),
-        "reused-ids",
+        *("reused-ids", "lost-writes"),
     ),
     "abandon": ("unrecovered", "vanished"),
 }

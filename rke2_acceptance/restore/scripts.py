@@ -70,8 +70,7 @@ def get_join_url(cluster: Cluster, attempt: Attempt, node: Node) -> str:
 
 def build_observation_script(node: Node, paths: Rke2Paths) -> str:
     """Return the script that prints the node's state."""
-    addresses = f"127.0.0.1 {_format_url_host(node)}" if node.runs_etcd else ""
-    variables = _list_node_variables(node, paths) | {"ETCD_ADDRESSES": addresses}
+    variables = _list_node_variables(node, paths)
     return (
         _format_assignments(variables) + read_script("reset-signs.sh") + read_script("observe.sh")
     )
@@ -114,6 +113,7 @@ def _list_node_variables(node: Node, paths: Rke2Paths) -> dict[str, str]:
         "UNIT": get_rke2_unit_name(node),
         "PREFIX": paths.prefix,
         "DATA_DIR": paths.data_dir,
+        "ETCD_ADDRESSES": f"127.0.0.1 {_format_url_host(node)}" if node.runs_etcd else "",
         "VOLUME_PATTERN": _VOLUME_PATTERN,
         "SERVER_PORTS": " or ".join(f"sport = :{port}" for port in _SERVER_PORTS),
     }

@@ -70,6 +70,9 @@ def _has_right_server(cluster: Cluster, attempt: Attempt, state: NodeState) -> b
 
 def _has_right_token(attempt: Attempt, state: NodeState) -> bool:
     """Return whether the token that the node would really use fits the restored cluster."""
+    if attempt.is_overwritten:
+        # The old cluster is kept, and a colleague may do that without knowing the token.
+        return True
     token = state.settings.token
     if state.name == attempt.server:
         token = token or state.settings.stored_token

@@ -69,6 +69,7 @@ class EtcdMember:
     Attributes:
         node: Its node, or "" if the inventory does not have it.
         has_restored_id: Whether it has the ID that every restore on its node gives it.
+        address: The host of its peer URL, or "" unless that is safe in a command.
     """
 
     id: int
@@ -76,6 +77,7 @@ class EtcdMember:
     node: str
     is_learner: bool = False
     has_restored_id: bool = False
+    address: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +121,7 @@ class NodeState:
         files: Which of a few paths below the `server` directory exist.
         preserved: The databases that were moved aside, by whatever means.
         drill_markers: The markers of a restore drill that has not finished.
+        database_age: The seconds since RKE2 named the etcd member, when it created the database.
         reset_age: The seconds since the reset began.
         started_at: When the printed start was run, in seconds on the node's clock.
         start_age: The seconds since the latest printed start or boot.
@@ -152,6 +155,7 @@ class NodeState:
     saved_digest: str = ""
     uploaded_digest: str = ""
     running_reset: str = ""
+    database_age: int | None = None
     reset_age: int = 0
     reset_status: int | None = None
     started_at: int = 0
@@ -267,6 +271,9 @@ class Observation:
         unreachable_agents: The same for the agents, if the restore can go on without them.
         registration: For each waiting agent, the registration addresses that answer it.
         answering: For each server that is declared off but answers, who has reached it.
+        off_servers: The states of those servers. They are read once a restored etcd has started.
+        unreadable_off_servers: For each of them that could not be read, the reason.
+        recorded_members: The members in the restored server's database, if its etcd is not running.
         saved: The servers whose archive is on the workstation, with the digest that they report.
         reset: The result of the reset, from its end until its server is started.
         objects: None until the restored API has answered.
@@ -285,6 +292,9 @@ class Observation:
     registration: Mapping[str, frozenset[str]] = field(default_factory=dict)
     positions: Mapping[str, DatabasePosition] = field(default_factory=dict)
     unreadable_databases: Mapping[str, str] = field(default_factory=dict)
+    off_servers: Mapping[str, NodeState] = field(default_factory=dict)
+    unreadable_off_servers: Mapping[str, str] = field(default_factory=dict)
+    recorded_members: tuple[EtcdMember, ...] = ()
 
     @property
     def servers(self) -> list[NodeState]:

@@ -13,7 +13,15 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import format_first_names
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.restore import conditions, failures, restarts, startup, takeover
+from rke2_acceptance.restore import (
+    conditions,
+    failures,
+    members,
+    overwrite,
+    sightings,
+    startup,
+    takeover,
+)
 from rke2_acceptance.restore.actions import Action, Decision, Done, NodeCommand, Stop, Wait
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.decision import choose_next, estimate_action_count
@@ -21,7 +29,7 @@ from rke2_acceptance.restore.private_files import remove_stale_parts, show_priva
 from rke2_acceptance.restore.rollback_checks import INSTALLER_FILE
 from rke2_acceptance.restore.rolls import end_open_roll
 from rke2_acceptance.restore.summary import record_summary
-from rke2_acceptance.restore.takeover_commands import show_takeover
+from rke2_acceptance.restore.takeover_commands import show_exits, show_takeover
 from rke2_acceptance.restore.way_back import choose_way_back, find_failed_reset
 
 if TYPE_CHECKING:
@@ -46,26 +54,11 @@ def resume_attempt(ctx: RestoreContext) -> None:
     ctx.log_statements()
     takeover.continue_attempt(ctx, stored)
     remove_stale_parts(ctx)
-    _record_returned_servers(ctx)
+    takeover.remember_observation(ctx)
     if ctx.request.authorized_by:
         ctx.authorize()
     takeover.save_attempt(ctx)
     record_summary(ctx)
-
-
-def _record_returned_servers(ctx: RestoreContext) -> None:
-    """Store which servers have come back with their old data, if that has changed."""
-    attempt = ctx.attempt
-    if not restarts.record_returned_servers(attempt, ctx.observation):
-        return
-    # A new round cancels the earlier acceptances of stale caches, but not this command's.
-    ctx.add_statements()
-    if ctx.request.step == "status":
-        # This step writes nothing on the servers, so the next one passes the change on.
-        attempt.revision += 1
-        ctx.save()
-    else:
-        takeover.save_attempt(ctx)
 
 
 def record_reset(ctx: RestoreContext) -> None:
@@ -106,14 +99,22 @@ def _choose_next(
     ctx: RestoreContext, observation: Observation, *, normal_start: bool = False
 ) -> Decision:
     """Return the next decision, given which commands have failed on this workstation."""
-
-    def has_failed(command: NodeCommand) -> bool:
-        return bool(ctx.run.formatter.list_failures(Action("", (command,)), ctx.attempt))
-
-    _record_returned_servers(ctx)
+    takeover.remember_observation(ctx)
+    has_failed = partial(_has_failed, ctx)
     return choose_next(
         ctx.cluster, ctx.attempt, observation, normal_start=normal_start, has_failed=has_failed
     )
+
+
+def _choose_way_back(ctx: RestoreContext, observation: Observation) -> Decision:
+    """Return the next decision of `abandon`."""
+    takeover.remember_observation(ctx)
+    return choose_way_back(ctx.cluster, ctx.attempt, observation, partial(_has_failed, ctx))
+
+
+def _has_failed(ctx: RestoreContext, command: NodeCommand) -> bool:
+    """Return whether a command failed when it was last run from this workstation."""
+    return bool(ctx.run.formatter.list_failures(Action("", (command,)), ctx.attempt))
 
 
 def _count_step(ctx: RestoreContext, action: Action) -> str:
@@ -149,7 +150,7 @@ def require_way_back(ctx: RestoreContext) -> None:
     elif not attempt.snapshot_file and default_installer.is_file():
         attempt.installer_file = str(default_installer)
     takeover.save_attempt(ctx)
-    decision = _require_permission(ctx, partial(choose_way_back, ctx.cluster, attempt))
+    decision = _require_permission(ctx, partial(_choose_way_back, ctx))
     attempt.is_over = isinstance(decision, Done)
     attempt.is_checked = False
     takeover.save_attempt(ctx)
@@ -163,6 +164,13 @@ def require_way_back(ctx: RestoreContext) -> None:
     ctx.log_progress()
     record_summary(ctx, decision)
     ctx.conclude("No restore is open on the nodes that are on, and none of them is guarded.")
+    if attempt.is_overwritten:
+        notes = [
+            f"The cluster has the old servers' data. {overwrite.LOSS}",
+            "Restart operators, CSI controllers and GitOps, whose caches may be stale.",
+            "Run `rke2-acceptance network`, which tries a new pod and Service on every node.",
+        ]
+        ctx.show("note", notes)
     remove_stale_parts(ctx)
     show_private_files(ctx)
 
@@ -176,10 +184,13 @@ def _require_permission(ctx: RestoreContext, choose: Callable[[Observation], Dec
     record_summary(ctx, decision)
     ctx.show("cause", failures.list_reset_causes(ctx))
     match decision:
-        case Wait(condition, hint):
+        case Wait(condition, hint, reason):
             ctx.show("next", [ctx.run.format_command(ctx.request.step)])
-            raise InconclusiveError(Finding(f"do nothing until {condition}", hint=hint))
+            details = [reason] if reason else []
+            observed = f"do nothing until {condition}"
+            raise InconclusiveError(Finding(observed, details=details, hint=hint))
         case Stop(findings, has_failed):
+            show_exits(ctx)
             if has_failed:
                 _show_state(ctx)
                 _show_options(ctx, decision)
@@ -210,13 +221,14 @@ def _wait_for_decision(
     condition = ""
     while isinstance(decision, Wait) and decision.condition != condition and not deadline.expired:
         condition = decision.condition
+        reason = f" (so far, {decision.reason})" if decision.reason else ""
         with suppress(CheckFailedError):
             ctx.wait(
                 decide_again,
                 partial(is_over, condition),
                 within=deadline.remaining,
                 every=ctx.limits.trial_poll,
-                description=condition,
+                description=condition + reason,
             )
         decision = choose(ctx.observation)
     return decision
@@ -229,7 +241,8 @@ def _show_action(ctx: RestoreContext, action: Action) -> None:
     names = list(dict.fromkeys(command.node for command in action.commands))
     ctx.show("nodes", [format_first_names(names, _MAX_NAMES)])
     failed = formatter.list_failures(action, ctx.attempt)
-    findings = [failures.describe_failure(ctx.attempt, failure) for failure in failed]
+    protected = members.list_member_nodes(ctx.attempt, ctx.observation)
+    findings = [failures.describe_failure(ctx.attempt, failure, protected) for failure in failed]
     if any(failure.count > 1 for failure in failed):
         ctx.show("retry", ["once the cause is removed, on this workstation:", line])
         ctx.require(findings)
@@ -279,6 +292,7 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
     takeover.find_open_attempt(ctx)
     attempt = ctx.attempt
     observation = ctx.observation
+    takeover.remember_observation(ctx)
     _show_state(ctx)
     agents: dict[str, list[str]] = {}
     for state in observation.nodes.values():
@@ -286,10 +300,13 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
             agents.setdefault(f"RKE2 {state.version} {state.unit_state}", []).append(state.name)
     ctx.show("agents", (f"{format_first_names(agents[text], 5)}: {text}" for text in agents))
     stored = ctx.run.workspace.load() or Attempt()
-    decision = None
+    decision: Decision | None = None
     if observation.list_marked(attempt.id, "cancelled"):
         ctx.conclude(f"Restore {attempt.id} is being abandoned.")
         ctx.show("next", [ctx.run.format_command("abandon")])
+    elif members.is_overwritten(attempt, observation):
+        decision = Stop(tuple(members.check_not_overwritten(attempt, observation)))
+        ctx.conclude(f"Restore {attempt.id} is open. {_describe_decision(decision)}.")
     elif attempt.snapshot_file:
         decision = _choose_next(ctx, observation)
         progress = _describe_decision(decision)
@@ -305,12 +322,33 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
     else:
         ctx.conclude("No restore is open.")
     record_summary(ctx, decision)
-    if observation.answering or observation.unreachable or observation.unreachable_agents:
+    show_exits(ctx)
+    findings = list(_check_nodes_for_status(ctx))
+    if findings:
         # The findings take the place of the headline.
         ctx.show("note", [ctx.facts[HEADLINE]])
-    for name, source in observation.answering.items():
-        yield Finding(f"{name} is declared off, but answers {source}")
-    for reason in (*observation.unreachable.values(), *observation.unreachable_agents.values()):
+    yield from findings
+
+
+def _check_nodes_for_status(ctx: RestoreContext) -> Iterator[Finding]:
+    """Yield a finding for each node that is not known, and for each doubt about the data."""
+    attempt = ctx.attempt
+    observation = ctx.observation
+    if attempt.id:
+        if observation.list_marked(attempt.id, "cancelled"):
+            is_overwritten = attempt.is_overwritten
+            yield from members.check_nodes_known(
+                attempt, observation, is_overwritten=is_overwritten
+            )
+        else:
+            yield from members.check_servers(attempt, observation)
+            yield from sightings.check_no_writes_lost(attempt, observation)
+    else:
+        for name, source in observation.answering.items():
+            yield Finding(f"{name} is declared off, but answers {source}")
+        for reason in observation.unreachable.values():
+            yield Finding(reason, level=Level.UNKNOWN)
+    for reason in observation.unreachable_agents.values():
         yield Finding(reason, level=Level.UNKNOWN)
 
 

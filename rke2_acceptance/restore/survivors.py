@@ -80,23 +80,6 @@ def check_quorum_stays_lost(attempt: Attempt, observation: Observation) -> Itera
         )
 
 
-def check_lost_servers_stay_lost(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
-    """Yield a finding if a server that was given up answers again before the reset.
-
-    Powering it off, as for a snapshot, would lose whatever a new quorum has written since the copy.
-    """
-    names = sorted(observation.answering.keys() - attempt.destroyed.keys())
-    has_reset = attempt.has_reset or observation.list_marked(attempt.id, "reset")
-    if attempt.keeps_data and names and not has_reset:
-        options = " ".join(f"--back={name}" for name in names)
-        yield Finding(
-            f"etcd may have regained its quorum, because {', '.join(names)} can be reached again",
-            details=[f"the copy of {attempt.server}'s database lacks whatever is written now"],
-            hint=f"to lose no write, run `rke2-acceptance restore abandon {options}`\n"
-            "if etcd has no quorum even then, begin again with `restore before --keep-data`",
-        )
-
-
 def check_member_is_voter(observation: Observation, name: str) -> Iterator[Finding]:
     """Yield a finding if the server's member was removed from its cluster, or is a learner."""
     state = observation.nodes[name]

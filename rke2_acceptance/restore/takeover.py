@@ -5,10 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from msgspec import structs
+
 from rke2_acceptance.components.nodes.private_files import build_root_request
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.results import require_success
+from rke2_acceptance.restore import members, restarts, sightings
 from rke2_acceptance.restore.attempt import Attempt
 from rke2_acceptance.restore.baselines import record_baselines
 from rke2_acceptance.restore.scripts import STATE_DIR
@@ -28,6 +31,22 @@ def find_newest_copy(ctx: RestoreContext, attempt_id: str) -> Attempt | None:
         # A server's copy wins a tie between two workstations, unless it is a damaged one.
         copies = [*(copy for copy in copies if copy and copy.revision), stored]
     return max(filter(None, copies), key=lambda copy: copy.revision, default=None)
+
+
+def list_copies(ctx: RestoreContext) -> list[Attempt]:
+    """Return what this workstation and each server have kept of their latest attempt."""
+    local = [ctx.run.workspace.load(), ctx.run.workspace.load_sightings()]
+    shared = [
+        structs.replace(state.shared, id=state.record.id, digest=state.record.digest)
+        for state in ctx.observation.servers
+        if state.shared
+    ]
+    return [*filter(None, local), *shared]
+
+
+def merge_sightings(ctx: RestoreContext, attempt: Attempt, attempt_id: str) -> None:
+    """Add the sightings in every copy, since the newest revision can lack another workstation's."""
+    sightings.merge_sightings(attempt, (copy for copy in list_copies(ctx) if copy.id == attempt_id))
 
 
 def list_open_records(ctx: RestoreContext) -> list[AttemptRecord]:
@@ -64,9 +83,13 @@ def adopt_decisions(ctx: RestoreContext, attempt_id: str) -> None:
     if newest is None:
         return
     observed_off = set(attempt.off)
+    observed_uid = attempt.uid
     attempt.adopt_shared(newest)
+    merge_sightings(ctx, attempt, attempt_id)
     ctx.add_statements()
-    if attempt.off.keys() != observed_off:
+    is_outdated = attempt.off.keys() != observed_off or attempt.uid != observed_uid
+    # Only now may it be known what the servers that answer are.
+    if is_outdated or ctx.observation.answering:
         ctx.observe()
 
 
@@ -136,6 +159,41 @@ def save_attempt(ctx: RestoreContext) -> None:
             ctx.warn(
                 f"a colleague may not see the latest decisions: {Finding(str(error)).headline}"
             )
+
+
+def remember_observation(ctx: RestoreContext) -> None:
+    """Store what the servers show now and may not show later. `status` stores it only here."""
+    attempt = ctx.attempt
+    has_changed = restarts.record_returned_servers(attempt, ctx.observation)
+    if members.is_overwritten(attempt, ctx.observation) and not attempt.is_overwritten:
+        attempt.is_overwritten = True
+        has_changed = True
+    if has_changed:
+        # A new round cancels the earlier acceptances of stale caches, but not this command's.
+        ctx.add_statements()
+        if ctx.request.step == "status":
+            # This step writes nothing on the servers, so the next one passes the change on.
+            attempt.revision += 1
+            _save_if_stored(ctx)
+        else:
+            save_attempt(ctx)
+    remember_sightings(ctx)
+
+
+def remember_sightings(ctx: RestoreContext) -> None:
+    """Store which lost servers are running before the reset, and whether that was accepted."""
+    attempt = ctx.attempt
+    earlier = attempt.encode_shared()
+    # An acceptance cannot cover a sighting that the same command makes later, while it waits.
+    is_accepted = sightings.RISK in ctx.request.accepted and not ctx.run.has_checked_sightings
+    ctx.run.has_checked_sightings = True
+    sightings.record_sightings(attempt, ctx.observation, is_accepted=is_accepted)
+    if attempt.encode_shared() == earlier:
+        return
+    if attempt.sightings:
+        ctx.run.workspace.save_sightings(attempt)
+    if ctx.request.step != "status":
+        save_attempt(ctx)
 
 
 def _save_if_stored(ctx: RestoreContext) -> None:

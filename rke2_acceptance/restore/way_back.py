@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
-from rke2_acceptance.restore import baselines, conditions, rollback
+from rke2_acceptance.restore import baselines, conditions, members, overwrite, rollback
 from rke2_acceptance.restore.actions import (
     Action,
     Decision,
@@ -16,18 +16,28 @@ from rke2_acceptance.restore.actions import (
     build_stop,
 )
 from rke2_acceptance.restore.attempt import Baseline
+from rke2_acceptance.restore.rejoin import Rejoin
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.restore.attempt import Attempt
     from rke2_acceptance.restore.state import NodeState, Observation
 
 
-def choose_way_back(cluster: Cluster, attempt: Attempt, observation: Observation) -> Decision:
-    """Return what to do next to leave the nodes as they were before the attempt."""
-    for decision in _list_decisions(cluster, attempt, observation):
+def choose_way_back(
+    cluster: Cluster,
+    attempt: Attempt,
+    observation: Observation,
+    has_failed: Callable[[NodeCommand], bool] = lambda _command: False,
+) -> Decision:
+    """Return what to do next to leave the nodes with the data from before the attempt."""
+    if members.is_overwritten(attempt, observation):
+        decisions = overwrite.list_decisions(Rejoin(cluster, attempt, observation, has_failed))
+    else:
+        decisions = _list_decisions(cluster, attempt, observation)
+    for decision in decisions:
         if decision:
             return decision
     return Done()
@@ -37,7 +47,7 @@ def _list_decisions(
     cluster: Cluster, attempt: Attempt, observation: Observation
 ) -> Iterator[Decision | None]:
     """Yield the decision for each step of the way back, or None if that step is done."""
-    yield build_stop(conditions.check_nodes_accounted_for(observation))
+    yield build_stop(members.check_nodes_known(attempt, observation))
     ids = {attempt.id, *attempt.replaces} - {""}
     involved = [
         state

@@ -75,6 +75,11 @@ def repeated(marker):
     return {f"touch $H/{marker}": "done already"}
 
 
+def list_member(node):
+    """Return the command that makes etcd list a member of this node."""
+    return f"""program bin/curl "echo '[{{\\"name\\":\\"{node}-0123abcd\\"}}]'" """
+
+
 def report_proxy(status):
     """Return the command that makes the API report this status for the pod of kube-proxy."""
     return (
@@ -170,6 +175,7 @@ STEPS = [
             "touch $DB/reset-flag": "reset by hand",
             "set_value ROLE peer": "another server",
             "touch port-is-open": "etcd runs on peer",
+            """echo '{"may_lose_writes":true}' >$H/shared.json""": "a lost server has run",
             "echo more >>$KEPT/snapshot": "not the verified snapshot",
         },
     ),
@@ -241,7 +247,20 @@ STEPS = [
     ("admit", "", HAS_RESET | dict.fromkeys(("rm -r $DB/etcd", "touch $H/stopping"), "by itself")),
     ("hold-plan servers", STARTED, NOT_STARTED | CLOSED),
     ("readmit a", STARTED, NOT_STARTED | repeated("readmitted-a")),
-    ("delete-node a", STARTED, NOT_STARTED | repeated("deleted-a")),
+    (
+        "delete-node a",
+        f"{STARTED}; {list_member('a-b')}",
+        NOT_STARTED | repeated("deleted-a") | {list_member("a"): "etcd lists a member"},
+    ),
+    ("stop empty", "rm -r $DB/etcd", {"mkdir -p $DB/etcd/member/wal": "joined etcd meanwhile"}),
+    (
+        "keep-cluster voter",
+        f"{STARTED}; touch port-is-open",
+        NOT_CURRENT
+        | NO_DATABASE
+        | repeated("kept-cluster")
+        | {"rm port-is-open": "does not answer"},
+    ),
     ("new-snapshot", f"{STARTED}; {SAVES}", NOT_STARTED | repeated("new-snapshot") | NO_SNAPSHOT),
     ("finish", STARTED, CLOSED | NOT_STARTED | {"rm -r $DB/etcd": "has not joined"}),
     (

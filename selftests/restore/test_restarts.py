@@ -71,7 +71,7 @@ def test_servers_that_have_overwritten_the_restored_one_do_not_count_as_rejoined
     members = (EtcdMember(1, listed_name, "a"), EtcdMember(2, "b-any", "b"))
     first = replace(RESTORED, members=members, reset_signs=("etcd-old-1", "member a-new"))
     peer = build_server("b", record=AttemptRecord(), files=frozenset({"db/etcd/member/wal"}))
-    attempt = Attempt(id="one", server="a")
+    attempt = Attempt(id="one", server="a", old_member_ids={"b": 7})
     decision = choose_next(load_example("single-server"), attempt, observe(first, peer))
     if listed_name == "a-new":
         assert [command.step for command in decision.commands] == ["guard", "admit"]

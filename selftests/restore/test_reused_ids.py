@@ -6,7 +6,7 @@ import pytest
 
 from rke2_acceptance.components.backup.member_database import RecordedMember
 from rke2_acceptance.restore.attempt import Attempt
-from rke2_acceptance.restore.baselines import check_restore_not_overwritten
+from rke2_acceptance.restore.members import check_not_overwritten
 from rke2_acceptance.restore.parsing import build_member
 from rke2_acceptance.restore.reused_ids import check_cannot_be_overwritten, record_old_peers
 from rke2_acceptance.restore.state import AttemptRecord, EtcdMember, HistoryEntry
@@ -118,7 +118,7 @@ def test_an_overwrite_is_noticed_after_etcd_has_published_its_new_name(peer_id, 
     members = (EtcdMember(1, "a-new", "a"), EtcdMember(peer_id, "b-any", "b"))
     first = replace(RESTORED, members=members, reset_signs=("member a-new",))
     attempt = Attempt(id="one", server="a", old_peer_ids={"b": 2})
-    assert any(check_restore_not_overwritten(attempt, observe(first))) is expected
+    assert any(check_not_overwritten(attempt, observe(first))) is expected
 
 
 @pytest.mark.thorough

@@ -231,7 +231,10 @@ def test_a_reset_that_runs_or_hangs_names_its_logs(at):
 def test_only_one_restored_cluster_gets_more_nodes(at):
     assert "an empty or another cluster" in at("third").node(SECOND, uid="other").next()
     assert "a second etcd cluster" in at("third").node(SECOND, members=OTHER_MEMBERS).next()
-    assert "has not started" in at("second").node(FIRST, members=OTHER_MEMBERS).next()
+    assert "nothing shows that it joined" in at("second").node(FIRST, members=OTHER_MEMBERS).next()
+    moment = at("third")
+    members = (*moment.observation.nodes[SECOND].members, EtcdMember(1, "other", THIRD))
+    assert "has not started" in moment.node(SECOND, members=members).next()
     assert "installed during the rollback" in at("finish").decided(version=OLD_VERSION).next()
     assert at("second").node(FIRST, readyz=None).next().startswith("WAIT the API")
     assert "timed out" in at("second").node(FIRST, readyz=None).later().next()
@@ -453,7 +456,7 @@ def test_after_requires_every_step(at):
     assert "still has the start guard" in at("finish").check(check)
     assert "unreadable" in at("done").settings(THIRD, error="unreadable").check(check)
     assert "not been put back" in at("done").settings(THIRD, has_server_drop_in=True).check(check)
-    assert "but answers" in at("done").observed(answering={THIRD: AGENT}).check(check)
+    assert "but answers" in at("third").off(THIRD).observed(answering={THIRD: AGENT}).check(check)
     assert "not been deleted" in at("done").objects(absent_nodes=("gone",)).check(check)
 
 

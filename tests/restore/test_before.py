@@ -22,7 +22,7 @@ NEEDS_SNAPSHOT = ["restore.before.snapshot"]
 def test_nodes(restore: RestoreContext) -> None:
     """Every node answers, or is declared off and is silent."""
     before.begin_attempt(restore)
-    restore.require(conditions.check_nodes_accounted_for(restore.observation))
+    restore.require(before.check_nodes_known)
     restore.record_observed(sentences.describe_nodes(restore))
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.objects import KubeObject, has_labels
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -131,6 +131,8 @@ class InjectedFaults:
     stale_leases: dict[str, datetime] = field(default_factory=dict)
     # Nodes whose kubelet reports, but learns of no change to its pods until it is restarted.
     stale_kubelets: set[str] = field(default_factory=set)
+    # Servers whose API serves these objects from its cache, until its static pod is ended.
+    stale_api_stores: dict[str, ObjectStore] = field(default_factory=dict)
     # Servers that are powered off, and boot once a restore has restarted the platform.
     late_servers: list[str] = field(default_factory=list)
     # Nodes that reach the API through only one server, and the name of that server.

@@ -256,6 +256,8 @@ class World:
 
     def get_host_store(self, host: Host) -> ObjectStore:
         """Return the object store that the host's API server reads from its etcd member."""
+        if host.name in self.faults.stale_api_stores:
+            return self.faults.stale_api_stores[host.name]
         cluster = self._get_datastore(host)
         return self.objects if cluster is None else self.get_cluster_store(cluster)
 

@@ -1,12 +1,16 @@
 """Servers that boot with their old database after a reset, and the kubelets that follow them.
 
 Such a kubelet has seen a revision that the restored cluster has not reached. It keeps its node
-Ready, but learns of no new pod until it is restarted.
+Ready, but learns of no new pod until it is restarted. After a second restore on one server, such
+servers also overwrite the restored data.
 """
 
 from datetime import timedelta
 
 from rke2_acceptance.lab.api.objects import ObjectStore, build_metadata
+from rke2_acceptance.lab.components.etcd import membership
+from rke2_acceptance.lab.components.etcd.database_file import DatabaseFile
+from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.components.nodes import power
 from rke2_acceptance.lab.components.rolls.registry import restart_hook, starting_hook
 from rke2_acceptance.lab.faults.registry import fault, require_host
@@ -30,13 +34,18 @@ def inject_late_boot(world: World, node: str = "rke-cp03") -> None:
 
 def boot_late_servers(world: World) -> None:
     """Boot the servers that the fault `late-boot` has powered off."""
-    while world.faults.late_servers:
-        name = world.faults.late_servers.pop(0)
-        del world.faults.reboot_outcomes[name]
-        host = world.hosts[name]
-        power.boot(world, host)
-        # The lab's recovery from a reboot knows only the first cluster, so it must not begin.
-        world.objects.merge("Node", "", name, {"status": {"nodeInfo": {"bootID": host.boot_id}}})
+    for name in list(world.faults.late_servers):
+        boot_late_server(world, name)
+
+
+def boot_late_server(world: World, name: str) -> None:
+    """Boot one of those servers."""
+    world.faults.late_servers.remove(name)
+    del world.faults.reboot_outcomes[name]
+    host = world.hosts[name]
+    power.boot(world, host)
+    # The lab's recovery from a reboot knows only the first cluster, so it must not begin.
+    world.objects.merge("Node", "", name, {"status": {"nodeInfo": {"bootID": host.boot_id}}})
 
 
 @fault("kubelet-stale", "the node is Ready, but its kubelet ignores new pods until it is restarted")
@@ -70,10 +79,41 @@ def _attract_agents(world: World, server: Host) -> None:
     cluster = world.get_etcd_cluster(server)
     if cluster is None or cluster is world.etcd[0] or not world.etcd[0].key.startswith("reset"):
         return
+    _overwrite_restored_data(world, cluster)
     for machine in world.layout.workers:
         agent = world.hosts[machine.name]
         if agent.is_kubelet_reporting:
             _stall_kubelet(world, world.get_cluster_store(world.etcd[0]), agent)
+
+
+def _overwrite_restored_data(world: World, old: EtcdCluster) -> None:
+    """Take the restored server back into the old cluster, if its reset has kept the member's ID."""
+    restored = world.etcd[0]
+    nodes_by_id = {member.id: member.node for member in restored.members if member.node}
+    for member in old.members:
+        host = world.hosts.get(nodes_by_id.get(member.id, ""))
+        if host is None or "etcd" not in host.processes:
+            continue
+        world.faults.stale_api_stores[host.name] = world.get_cluster_store(restored)
+        restored.detach_node(host.name)
+        member.node = host.name
+        # Only the database is replaced, so the file with the member's new name stays.
+        path = f"{membership.get_etcd_dir(host)}/member/snap/db"
+        host.files.update_entry(path, content=DatabaseFile(world, old, member))
+        world.etcd.sort(key=lambda cluster: cluster is not old)
+
+
+@starting_hook
+def _renew_api_cache(world: World, host: Host) -> None:
+    """Let a server whose static pods were ended serve the data of its etcd member."""
+    if host.name not in world.faults.stale_api_stores or "kube-apiserver" in host.processes:
+        return
+    del world.faults.stale_api_stores[host.name]
+    path = f"{membership.get_etcd_dir(host)}/name"
+    cluster = world.get_etcd_cluster(host)
+    if cluster and host.files.exists(path):
+        # etcd publishes its name when it starts.
+        cluster.list_members_on(host.name)[0].name = host.files.read(path).decode()
 
 
 @starting_hook

@@ -1,0 +1,45 @@
+"""Formats the commands with which an operator corrects an inventory file."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from typing import TYPE_CHECKING
+
+import yaml
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def format_machine_id_removal(path: Path, name: str) -> str:
+    """Return the command that removes a node's `machine_id` from a drafted inventory."""
+    script = f"/- name: {name}$/,/machine_id:/{{/machine_id:/d;}}"
+    return shlex.join(["sed", "-i.bak", script, str(path)])
+
+
+def format_server_addition(path: Path, name: str, address: str) -> str:
+    """Return the command that adds a server, or "" if the file's layout does not allow one.
+
+    The server logs in like the last one in the file. Its entry goes above the last node's, because
+    the first server is the default for several settings.
+    """
+    try:
+        text = path.read_text("utf-8")
+        nodes = yaml.safe_load(text)["nodes"]
+        login = [node for node in nodes if node["role"] == "server"][-1].get("ssh")
+        start = f"- [{{]?name: {nodes[-1]['name']}(,|$)"
+        (indentation,) = [match[1] for match in re.finditer(f"(?m)^( *){start}", text)]
+    except (OSError, ValueError, LookupError, TypeError, yaml.YAMLError, re.error):
+        return ""
+    entry = f"name: {name}, role: server, address: {json.dumps(address)}"
+    if isinstance(login, str):
+        login = {"user": login.partition("@")[0]} if "@" in login else {"alias": login}
+    if isinstance(login, dict):
+        # An alias supplies the user and the jump hosts, but its own address is another server's.
+        own_address = {"address": address} if login.keys() & {"alias", "address"} else {}
+        entry += f", ssh: {json.dumps(login | own_address, default=str)}"
+    # A backslash keeps each space of the indentation, also where a terminal would collapse them.
+    line = "\\ " * len(indentation) + f"- {{{entry}}}".replace("\\", "\\\\")
+    return shlex.join(["sed", "-i.bak", "-E", "-e", f"/^ *{start}/i\\", "-e", line, str(path)])

@@ -195,6 +195,8 @@ class Preflight:
         yield from comparisons.check_address_is_unique(machine, self._address_owners[machine.name])
         if first:
             yield from comparisons.check_version(machine, first)
+        if first and host.version and not first.host.version:
+            self._skip("the version skew", machine.name, "the first server's release is not known")
         if not host.version:
             self._skip("the release", machine.name, "name it with --to=VERSION")
         if machine.has_settings:

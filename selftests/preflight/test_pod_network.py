@@ -128,6 +128,14 @@ def test_only_the_manifests_that_rke2_applies_count(run, files, blocked):
     assert list_blocked(run(describe_pair("", files), drop_udp, files=files)) == blocked
 
 
+@pytest.mark.parametrize("status", [126, 127])
+def test_manifests_that_cannot_be_searched_are_not_taken_for_none(run, status):
+    server, agent = describe_pair("", {})
+    server.host.facts.outputs["chart-configs"] = (status, "")
+    outcome = run((server, agent), drop_udp)
+    assert "could not be read" in outcome.unchecked[POD_NETWORK]
+
+
 def test_a_running_cluster_may_have_the_values_only_in_its_api(run):
     machines = describe_pair("", {}, state="running", is_checked=False)
     assert list_blocked(run(machines, drop_udp, objects={"rke2-canal": AS_OBJECT})) == "51820"

@@ -74,7 +74,7 @@ UBUNTU = {
     },
     "nonlocal-bind": "\n".join(f"/proc/sys/net/ipv{n}/ip_nonlocal_bind:0" for n in (4, 6)),
     # The cloud image on a disk of 8 GB.
-    "free-space": "   Avail\n 5310412",
+    "free-space": "1K-blocks   Avail\n  7034376 5310412",
     "memory": "MemTotal:        4009852 kB",
     "cpus": "2",
     "cpu-flags": "flags\t\t: fpu sse2 lm pni ssse3 cx16 sse4_1 sse4_2 popcnt lahf_lm",

@@ -16,8 +16,8 @@ WITHOUT_PROXY = {"disable-kube-proxy": "true"}
 OTHER_ADDRESS = {"bind-address": "192.168.1.99"}
 
 
-def free_space(mebibytes):
-    return {"free-space": f"Avail\n{mebibytes * 1024}"}
+def free_space(mebibytes, size=20_000):
+    return {"free-space": f"1K-blocks Avail\n{size * 1024} {mebibytes * 1024}"}
 
 
 @pytest.mark.parametrize(
@@ -38,6 +38,8 @@ def free_space(mebibytes):
         ("disk-full", free_space(511) | WITH_DATA, {}, WARN),
         ("disk-full", free_space(512), {}, WARN),
         ("disk-full", free_space(4096), {}, ""),
+        ("disk-full", free_space(4999, size=100_000), {}, WARN),
+        ("disk-full", free_space(5000, size=100_000), {}, ""),
         ("address-not-on-host", {}, OTHER_ADDRESS, FAIL),
         (
             "address-not-on-host",

@@ -118,8 +118,8 @@ class HostFacts:
         return self.outputs[name][1].strip()
 
     def get_number(self, name: str) -> int:
-        """Return the number that is a fact's output, apart from a label or heading and a unit."""
-        if not (match := re.fullmatch(r"(?:\w+:?\s+)?([0-9]{1,18})(?: kB)?", self.get_text(name))):
+        """Return the number that is a fact's output, apart from a label and a unit."""
+        if not (match := re.fullmatch(r"(?:\w+: +)?([0-9]{1,18})(?: kB)?", self.get_text(name))):
             raise ParseError(f"the fact `{name}` is not a number")
         return int(match[1])
 
@@ -270,7 +270,7 @@ def _list_data_commands(data_dir: PurePosixPath) -> dict[str, str]:
         # RKE2 unpacks its programs into `data`, which may be a mount of its own.
         "mount": f'for p in {parents} {locate("data")}; do [ ! -e "$p" ] || nearest="$p"; done; '
         'findmnt -n -r -o TARGET,OPTIONS -T "$nearest"',
-        "free-space": 'df -k --output=avail "$nearest"',
+        "free-space": 'df -k --output=size,avail "$nearest"',
         "links": f"for p in {parents} {locate('server', 'agent', 'agent/containerd')}; "
         'do [ ! -L "$p" ] || echo "$p is a link to $(readlink "$p")"; done',
         "template-actions": f'grep -H -m 1 -o "[{{][{{]" {locate(_TEMPLATES)}',

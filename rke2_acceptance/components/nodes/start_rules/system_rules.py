@@ -38,6 +38,8 @@ _RECOMMENDED_CPUS: Final = 2
 _MIN_FREE_MIB: Final = 512
 """Less than this cannot hold the programs that RKE2 unpacks and the first of its images."""
 _RECOMMENDED_FREE_MIB: Final = 4096
+_EVICTION_PERCENT: Final = 5
+"""RKE2's kubelet evicts pods if less than this is free."""
 _STATIC_PODS: Final = {
     "kube-apiserver": ("disable-apiserver", "250m", "1024Mi"),
     "kube-scheduler": ("disable-scheduler", "100m", "128Mi"),
@@ -176,15 +178,23 @@ def _list_needed_modules(host: Host) -> dict[str, Level]:
 
 def check_free_space(host: Host) -> Iterator[Finding]:
     """Yield a finding if the data directory has too little room for RKE2's programs and images."""
-    free = host.facts.get_number("free-space") // 1024
+    match = re.search(r"\n *([0-9]{1,18}) +([0-9]{1,18})\Z", host.facts.get_text("free-space"))
+    if not match:
+        raise ParseError("df has not printed the size and the free space")
+    size = int(match[1]) // 1024
+    free = int(match[2]) // 1024
+    observed = f"{excerpt(host.facts.data_dir)} has only {free:,} MiB of free space"
     if free < _RECOMMENDED_FREE_MIB:
         # After an earlier start, the programs and the images may be there already.
         is_fatal = free < _MIN_FREE_MIB and not host.facts.has_data
         yield Finding(
-            f"{excerpt(host.facts.data_dir)} has only {free:,} MiB of free space",
+            observed,
             expected="but RKE2's programs and images need several GiB",
             level=Level.FAIL if is_fatal else Level.WARN,
         )
+    elif free * 100 < size * _EVICTION_PERCENT:
+        expected = f"and the kubelet evicts pods below {_EVICTION_PERCENT} %"
+        yield Finding(observed, expected=expected, level=Level.WARN)
 
 
 def check_data_dir_executable(host: Host) -> Iterator[Finding]:

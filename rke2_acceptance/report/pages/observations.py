@@ -9,6 +9,7 @@ from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.gates import find_gate
 from rke2_acceptance.messages.text import format_count, join_abbreviated, shorten
 from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.report.cards import FAILING_VERDICTS
 from rke2_acceptance.report.findings import get_record_findings, unique_nonempty
 from rke2_acceptance.report.pages.evidence import partition_evidence
 from rke2_acceptance.report.pages.fact_sentences import describe_coverage, describe_facts
@@ -37,10 +38,15 @@ def list_observed(record: GateRecord) -> list[str]:
         return _describe_pass(record)
     if record.verdict is Verdict.ATTESTED and (statement := Attestation.from_facts(record.facts)):
         return [statement.text, f"attested by {statement.name}, {statement.at}"]
+    # The details of a failure are on its card, and in the row's findings.
+    has_card = record.verdict in FAILING_VERDICTS
     return _limit_lines(
         line
         for finding in get_record_findings(record)
-        for line in (Finding(finding.observed, where=finding.where), *finding.details)
+        for line in (
+            Finding(finding.observed, where=finding.where),
+            *(() if has_card else finding.details),
+        )
     )
 
 

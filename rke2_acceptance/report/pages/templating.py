@@ -24,7 +24,7 @@ from rke2_acceptance.applylog.state.log_state import MAX_RECENT_LINES
 from rke2_acceptance.gates import find_gate
 from rke2_acceptance.messages.text import format_count, format_duration, shorten
 from rke2_acceptance.procedure.run_kinds import RUN_KINDS, find_run_kind
-from rke2_acceptance.report import advice, network, restore_summary, run_summary
+from rke2_acceptance.report import advice, network, preflight, restore_summary, run_summary
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.backup import describe_snapshot
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus, format_gate_names
@@ -127,9 +127,15 @@ def break_at_commas(text: str) -> str:
     return do_mark_safe(re.sub(r",(?! )", ",<wbr>", escaped))
 
 
+def _shorten_at_word(line: str) -> str:
+    """Return a line that fits a paragraph. If it has to be cut, it ends with a whole word."""
+    shortened = shorten(line, _MAX_PARAGRAPH_LENGTH)
+    return line if shortened == line else re.sub(r"(?<=[ ,])[^ ,]{1,60}…$", "…", shortened)
+
+
 def format_paragraphs(lines: Iterable[str]) -> str:
     """Return each line as a short, escaped paragraph."""
-    texts = (format_inline_code(shorten(line, _MAX_PARAGRAPH_LENGTH)) for line in lines)
+    texts = (format_inline_code(_shorten_at_word(line)) for line in lines)
     return do_mark_safe("".join(f"<p>{text}</p>" for text in texts))
 
 
@@ -153,6 +159,7 @@ def get_jinja_environment() -> jinja2.Environment:
     for helper in (
         anchors,
         network,
+        preflight,
         restore_summary,
         run_summary,
         describe,

@@ -151,7 +151,7 @@ def test_no_text_of_the_product_is_altered():
 
 
 def test_the_repair_for_a_rejected_node_password_names_the_secret():
-    repair = load_known_lines().causes["node-password"].repair
+    repair = load_known_lines().causes["node-password"].list_steps()[0]
     assert "Secret NAME.node-password.rke2 in" in Redactor().redact_text(repair)
 
 

@@ -253,6 +253,18 @@ def test_no_page_is_wider_than_its_screen(tab, page, width):
         assert tab.evaluate("document.documentElement.scrollWidth") <= width
 
 
+@pytest.mark.parametrize("media", ["screen", "print"])
+def test_a_rehearsal_is_marked_wherever_the_page_is_scrolled_or_printed(tab, page, media):
+    tab.open(page)
+    tab.send("Emulation.setEmulatedMedia", media=media)
+    pseudo_element = "'::after'" if media == "print" else "null"
+    style = f"getComputedStyle(document.querySelector('.rehearsal'), {pseudo_element})"
+    try:
+        assert tab.evaluate(f"{style}.position") == "fixed"
+    finally:
+        tab.send("Emulation.setEmulatedMedia", media="")
+
+
 def test_page_prints_without_its_controls(tab, page):
     tab.set_viewport(1280, 900, dark=True)
     tab.open(page)

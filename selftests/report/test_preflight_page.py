@@ -24,7 +24,11 @@ FACTS = {
     "hosts": ["a", "a-2", "b", "c"],
     "results": [
         {"code": "preflight.token", "subject": "a", "message": "a: its token is wrong"},
-        {"code": "preflight.port-blocked", "message": "TCP 9345 is blocked to a and 1 more"},
+        {
+            "code": "preflight.port-blocked",
+            "subject": "a",
+            "message": "TCP 9345 is blocked to a and 1 more",
+        },
     ],
     "path_results": [
         build_path("a-2", "open"),

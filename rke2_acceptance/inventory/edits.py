@@ -19,6 +19,12 @@ def format_machine_id_removal(path: Path, name: str) -> str:
     return shlex.join(["sed", "-i.bak", script, str(path)])
 
 
+def format_node_renaming(path: Path, old_name: str, new_name: str) -> str:
+    """Return the command that gives a node's entry to the machine that has taken its address."""
+    script = f"s/(- [{{]?name: ){old_name}(,|$)/\\1{new_name}\\2/"
+    return shlex.join(["sed", "-i.bak", "-E", script, str(path)])
+
+
 def format_server_addition(path: Path, name: str, address: str) -> str:
     """Return the command that adds a server, or "" if the file's layout does not allow one.
 

@@ -162,12 +162,10 @@ def check_servers(attempt: Attempt, observation: Observation) -> Iterator[Findin
         yield conditions.describe_abandonment(attempt)
         return
     yield from overwrite
-    yield from check_nodes_known(attempt, observation, is_overwritten=bool(overwrite))
+    yield from check_nodes_known(attempt, observation)
 
 
-def check_nodes_known(
-    attempt: Attempt, observation: Observation, *, is_overwritten: bool = False
-) -> Iterator[Finding]:
+def check_nodes_known(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield a finding unless every node has been observed, or is declared off and is silent."""
     if findings := list(sightings.check_lost_servers_are_silent(attempt, observation)):
         yield from findings
@@ -179,7 +177,7 @@ def check_nodes_known(
         yield from (_describe_unknown_membership(attempt, name) for name in sorted(doubtful))
     else:
         doubtful = list_member_nodes(attempt, observation)
-        yield from _check_members(attempt, observation, is_overwritten=is_overwritten)
+        yield from _check_members(attempt, observation)
         for name in sorted(observation.answering.keys() - doubtful):
             if finding := _describe_new_machine(observation, name):
                 doubtful.add(name)
@@ -210,19 +208,18 @@ def _describe_unknown_membership(attempt: Attempt, name: str) -> Finding:
     )
 
 
-def _check_members(
-    attempt: Attempt, observation: Observation, *, is_overwritten: bool
-) -> Iterator[Finding]:
+def _check_members(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield an UNKNOWN finding for each member that has not been shown to be a known server."""
     strangers = list_strangers(attempt, observation)
     confirmed = {state.name for state in list_running_members(attempt, observation)}
+    is_old_cluster = is_overwritten(attempt, observation)
     reasons = {**observation.unreadable_off_servers, **observation.unreachable}
     for member in list_members(attempt, observation) or ():
         is_silent = member.node in attempt.off and member.node not in observation.answering
         is_read = member.node in {*observation.nodes, *observation.off_servers}
         if member in strangers:
-            yield _describe_stranger(member)
-        elif member.node in confirmed or (is_overwritten and (is_silent or is_read)):
+            yield _describe_stranger(attempt, member)
+        elif member.node in confirmed or (is_old_cluster and (is_silent or is_read)):
             continue
         elif is_read:
             yield _describe_missing_evidence(attempt, member)
@@ -232,16 +229,17 @@ def _check_members(
             yield _describe_unread_member(attempt, member.node, reason)
 
 
-def _describe_stranger(member: EtcdMember) -> Finding:
+def _describe_stranger(attempt: Attempt, member: EtcdMember) -> Finding:
     """Return the finding about a member that the inventory lacks."""
     name = get_node_name(member)
     if not name:
         hint = "if it is still joining, run this command again in a minute, or else add it"
+    elif member.node in attempt.destroyed:
+        hint = f"rename {member.node} to {name} in the inventory, and run this command again"
     elif member.node:
         hint = (
-            f"it has the address of {member.node}, so first run this command with "
-            f'`--destroyed="{member.node}: HOW" --authorize=NAME` unless you have declared that\n'
-            f"then rename {member.node} to {name} in the inventory, and remove its `machine_id`"
+            f"it has the address of {member.node}: if that server's data no longer exists, add "
+            f'`--destroyed="{member.node}: HOW" --authorize=NAME` to `next`'
         )
     else:
         hint = f"add {name} to the inventory, and run this command again"

@@ -88,7 +88,7 @@ def list_decisions(rejoin: Rejoin) -> Iterator[Decision | None]:
     """Yield the decision for each step that gives the restore up and keeps the old cluster."""
     attempt = rejoin.attempt
     observation = rejoin.observation
-    findings = tuple(members.check_nodes_known(attempt, observation, is_overwritten=True))
+    findings = tuple(members.check_nodes_known(attempt, observation))
     if findings or any(check_cluster_can_be_kept(attempt, observation)):
         yield Stop((*members.check_not_overwritten(attempt, observation), *findings))
     yield from (

@@ -334,20 +334,16 @@ def _check_nodes_for_status(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield a finding for each node that is not known, and for each doubt about the data."""
     attempt = ctx.attempt
     observation = ctx.observation
-    if attempt.id:
-        if observation.list_marked(attempt.id, "cancelled"):
-            is_overwritten = attempt.is_overwritten
-            yield from members.check_nodes_known(
-                attempt, observation, is_overwritten=is_overwritten
-            )
-        else:
-            yield from members.check_servers(attempt, observation)
-            yield from sightings.check_no_writes_lost(attempt, observation)
+    if observation.list_marked(attempt.id, "cancelled"):
+        findings = list(members.check_nodes_known(attempt, observation))
     else:
-        for name, source in observation.answering.items():
-            yield Finding(f"{name} is declared off, but answers {source}")
-        for reason in observation.unreachable.values():
-            yield Finding(reason, level=Level.UNKNOWN)
+        findings = list(members.check_servers(attempt, observation))
+        findings += sightings.check_no_writes_lost(attempt, observation)
+    # Monitoring knows an unreachable node by the code of the original finding.
+    descriptions = conditions.describe_unreachable(observation.unreachable)
+    reasons = dict(zip(descriptions, observation.unreachable.values(), strict=True))
+    for finding in findings:
+        yield Finding(reasons[finding], level=Level.UNKNOWN) if finding in reasons else finding
     for reason in observation.unreachable_agents.values():
         yield Finding(reason, level=Level.UNKNOWN)
 

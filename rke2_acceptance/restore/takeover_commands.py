@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import structs
 
-from rke2_acceptance.inventory.edits import format_server_addition
+from rke2_acceptance.inventory.edits import format_node_renaming, format_server_addition
 from rke2_acceptance.restore import members, overwrite
 from rke2_acceptance.restore.conditions import check_off_servers_are_minority
 from rke2_acceptance.restore.snapshot import create_finder
@@ -58,9 +58,13 @@ def show_exits(ctx: RestoreContext) -> None:
     observation = ctx.observation
     for member in members.list_strangers(attempt, observation):
         name = members.get_node_name(member)
-        is_addable = name and member.address and not (member.node or ctx.cluster.discovered)
         path = ctx.cluster.source.absolute()
-        if is_addable and (line := format_server_addition(path, name, member.address)):
+        line = ""
+        if member.node in attempt.destroyed:
+            line = format_node_renaming(path, member.node, name)
+        elif member.address and not member.node:
+            line = format_server_addition(path, name, member.address)
+        if name and line and not ctx.cluster.discovered:
             ctx.show("next", [f"to add {name} to the inventory, on this workstation:", line])
     is_abandoned = observation.list_marked(attempt.id, "cancelled")
     if not members.is_overwritten(attempt, observation) or (

@@ -28,6 +28,7 @@ from rke2_acceptance.session.arguments.options import add_prefixes
 from rke2_acceptance.session.arguments.validation import SSH_HOST_PATTERN
 from rke2_acceptance.session.output.run_summary import get_run_summary
 from rke2_acceptance.session.output.screen import Screen
+from rke2_acceptance.session.restore.ended import find_open_restore
 from rke2_acceptance.session.state import CLUSTER
 from rke2_acceptance.workstation.installation import PREFLIGHT_SUFFIX
 from rke2_acceptance.workstation.small_file import UnreadableFileError, read_small_file
@@ -157,6 +158,11 @@ def preflight_request(pytestconfig: pytest.Config, run: Run) -> Iterator[Preflig
     assert run.current is not None
     facts = run.current.facts
     facts[RERUN_FACT] = list(_list_given_options(pytestconfig))
+    if restore_id := find_open_restore(run):
+        run.add_note(
+            f"the restore {restore_id} is open. Join a node only once `restore next` has no action "
+            "left, and run `restore next` again afterwards"
+        )
     cluster = run.cluster
     if new_nodes := list_named_nodes(pytestconfig):
         # A new host has no machine ID, so it need not show the cluster's CA. It stays out of the

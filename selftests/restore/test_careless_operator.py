@@ -4,6 +4,9 @@ They skip commands, repeat those of any earlier step in any order, ask for the w
 taking it, reboot hosts, take over from each other, and reset etcd by hand. Commands also fail on
 single nodes. The invariants are read from the lab, not from the suite. A restore that keeps a
 survivor's data must also never produce a cluster that lacks the last write.
+
+Other operators follow the advice exactly, while lost servers boot, lose power again, or are
+replaced. Each command that a state prints must be accepted in that state, and must lead to an end.
 """
 
 import os
@@ -13,8 +16,9 @@ import re
 import pytest
 
 from rke2_acceptance.lab.components.nodes import power
+from selftests.restore import test_endings as endings
 from selftests.restore.harness import FIRST, SECOND, SERVER_DIR, THIRD, WITHOUT_API
-from selftests.restore.test_keep_data import advance_database, write
+from selftests.restore.test_keep_data import ACCEPTED, advance_database, get_member, write
 
 SEEDS = range(int(os.environ.get("RESTORE_SEEDS", "4")))
 
@@ -188,3 +192,139 @@ def follow_carelessly(lab, seed, operators):
         operators.take_over()
         assert not lab.step("next").commands
         assert all(map(lab.world.is_api_ready, lab.world.control_planes))
+
+
+class ObedientOperators:
+    """They choose at random among whatever a step offers, and do nothing else."""
+
+    def __init__(self, lab, generator):
+        self.lab = lab
+        self.generator = generator
+        self.step = "next"
+        self.has_accepted_loss = False
+        self.has_seen_late_write = False
+
+    @property
+    def powered_off(self):
+        return list(self.lab.world.faults.late_servers)
+
+    def list_restored_members(self):
+        """Return the servers that the lab's restored etcd has, unless it was overwritten."""
+        world = self.lab.world
+        is_restored = world.etcd[0].key.startswith("reset") and self.lab.workspace.load().has_reset
+        return {member.node for member in world.etcd[0].members} if is_restored else set()
+
+    def disturb(self, event):
+        """Let something happen to the servers that are off."""
+        if event == "boot" and self.powered_off:
+            endings.boot(self.lab)
+            if len(self.lab.world.etcd) == 1:
+                write(self.lab, "late-write")
+                self.has_seen_late_write = True
+                result = self.lab.step(self.generator.choice(["next", "status"]))
+                assert result.failures
+                if self.generator.random() < 0.7:
+                    endings.cut_power(self.lab, *endings.PAIR)
+        elif event == "replace" and self.lab.world.is_api_ready(self.lab.world.hosts[FIRST]):
+            for name in self.powered_off:
+                endings.join_empty_machine(self.lab, name)
+
+    def list_choices(self, result):
+        """Return a function for each way on that a stop has printed."""
+        text = "\n".join(result.failures.values())
+        choices = []
+        if way_back := re.search("`rke2-acceptance (restore abandon --back[^`]*)`", text):
+            choices.append(lambda: self.abandon(way_back[1]))
+        if '--accept="lost-writes' in text:
+            choices.append(self.accept_loss)
+        if endings.list_printed(result, "before"):
+            choices.append(lambda: self.restore_again(result))
+        if endings.list_printed(result, "abandon"):
+            choices.append(lambda: self.abandon("restore abandon"))
+        if names := re.findall(r"power it off, or [^`]*`--back=([\w-]+)`", text):
+            assert self.list_restored_members().isdisjoint(names), text
+            choices.append(lambda: endings.cut_power(self.lab, *names))
+            choices.append(lambda: self.run("next", back=tuple(names)))
+        if off := re.findall(r'if it is wiped, add `--destroyed="([\w-]+)', text):
+            destroyed = dict.fromkeys(off, "it is wiped")
+            choices.append(
+                lambda: self.lab.step("after", destroyed=destroyed, authorized_by="Lead")
+            )
+            choices.append(lambda: self.boot_one(off[0]))
+        if "`rke2-acceptance restore next` prints" in text or "do nothing until" in text:
+            choices.append(self.lab.pass_time)
+        return choices
+
+    def obey(self, result):
+        """Run an action, which may neither fail nor touch a member of the restored etcd."""
+        protected = self.list_restored_members()
+        for node, step, *arguments in result.steps:
+            assert not (step in {"stop", "set-aside"} and node in protected)
+            assert not (step == "delete-node" and arguments[0] in protected)
+            if step == "reset" and self.has_seen_late_write:
+                assert self.has_accepted_loss
+        self.lab.obey(result)
+
+    def run(self, step, **options):
+        self.obey(self.lab.step(step, **options))
+
+    def abandon(self, line):
+        if "--back" in line:
+            endings.boot(self.lab)
+        self.step = "abandon"
+        self.obey(endings.run_printed(self.lab, line))
+
+    def accept_loss(self):
+        self.has_accepted_loss = True
+        self.obey(self.lab.accept("lost-writes"))
+
+    def boot_one(self, name):
+        self.lab.call(endings.late_boot.boot_late_server, self.lab.world, name)
+        self.run("next", back=(name,))
+
+    def restore_again(self, result):
+        (line,) = endings.list_printed(result, "before")
+        self.obey(endings.run_printed(self.lab, line))
+
+    def follow(self, events):
+        """Go on until the restore has ended. `events` has what happens before which action."""
+        for number in range(60):
+            if self.step == "next":
+                self.disturb(events.get(number))
+            result = self.lab.step(self.step)
+            if result.headline == "No action is left.":
+                result = self.lab.step("after")
+            if result.commands:
+                self.obey(result)
+            elif result.headline.startswith(("The cluster is restored", "No restore is open")):
+                return
+            else:
+                choices = self.list_choices(result)
+                assert choices, f"no way out: {result.text}"
+                self.generator.choice(choices)()
+        raise AssertionError(f"no end: {result.text}")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", SEEDS)
+def test_every_state_has_an_exit_that_runs_as_printed(lab, seed):
+    generator = random.Random(seed)
+    if seed % 2:
+        get_member(lab, FIRST).id = endings.get_restored_id(lab)
+    declaration = generator.choice(["off", "destroyed"])
+    options = {declaration: endings.cut_power(lab, *endings.PAIR)}
+    accepted = ACCEPTED | {"reused-ids": "they are unplugged"}
+    lab.begin(snapshot="", server="", keeps_data=True, accepted=accepted, **options)
+    # The reset is the fifth action, and the ninth is the last.
+    events = {generator.randrange(2, 5): generator.choice(["boot", None])}
+    events[generator.randrange(6, 9)] = generator.choice(["boot", "replace"])
+    operators = ObedientOperators(lab, generator)
+    operators.follow(events)
+    lab.pass_time(10.0)
+    world = lab.world
+    running = [host for host in world.control_planes if host.name not in operators.powered_off]
+    assert all(map(world.is_api_ready, running))
+    assert len({id(world.get_host_store(host)) for host in running}) == 1
+    assert not world.faults.stale_kubelets
+    if operators.has_seen_late_write and not operators.has_accepted_loss:
+        assert endings.has_object(lab, "late-write")

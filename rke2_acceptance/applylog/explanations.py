@@ -12,6 +12,8 @@ from rke2_acceptance.queries.findings import Finding
 
 EXPLANATIONS: Final = "explanations"
 """The key in the `facts` of a gate or a check that holds its explanations."""
+CAUSES: Final = "causes"
+"""The key in the `facts` of a gate that holds the faults that explain its findings."""
 _HEALTH_CODE: Final = re.compile(r"H\d+\.[\w-]+")
 
 

@@ -27,6 +27,7 @@ from rke2_acceptance.report.findings import (
     unique_nonempty,
 )
 from rke2_acceptance.report.impact import describe_impact
+from rke2_acceptance.report.gate_problems import GateProblem, group_gate_failures
 from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
@@ -39,6 +40,8 @@ if TYPE_CHECKING:
 FAILING_VERDICTS: Final = frozenset({Verdict.FAIL, Verdict.UNKNOWN})
 _MAX_STATE_LENGTH: Final = 90
 _LEADING_LABELS: Final = ("as of", "suspect", "fix", "logged", "examined")
+_CAUSE_LABELS: Final = ("suspect", "observed", "fix", "logged", "examined", "explains", "effects")
+_MAX_NAMED_GATES: Final = 2
 _SEAL_DIR: Final = "/var/lib/rancher/rke2-acceptance/seal"
 """The directory of `components.restore.seal`, which this layer may not import."""
 
@@ -216,55 +219,39 @@ def build_advice_rows(step: advice.Advice | None) -> dict[str, list[str]]:
 
 
 def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
-    """Return a card for each group of FAIL or UNKNOWN records that have the same problem."""
-    groups: dict[object, list[GateRecord]] = {}
-    for record in records:
-        if record.verdict in FAILING_VERDICTS:
-            groups.setdefault(_get_grouping_key(record), []).append(record)
-    modes = {group[0].is_api_only for group in groups.values()}
+    """Return a card for each cause among the FAIL and UNKNOWN records."""
+    failing = [record for record in records if record.verdict in FAILING_VERDICTS]
+    modes = {record.is_api_only for record in failing}
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
-    pass_times = _find_last_pass_times(log) if groups else {}
-    return [
-        _build_failure_card(
-            group,
-            log,
-            formatters[group[0].is_api_only],
-            pass_times.get((group[0].gate, group[0].node, group[0].roll_id), ""),
-        )
-        for group in groups.values()
-    ]
-
-
-def _get_grouping_key(record: GateRecord) -> object:
-    """Return a key that is equal for records that belong on the same card."""
-    findings, gate = get_record_findings(record), gates.find_gate(record.gate)
-    has_own_claim = gate and gate.is_declared and record.verdict is Verdict.FAIL
-    if gate and (gate.drill or has_own_claim or record.found.get("consequence")):
-        return record.gate, record.verdict
-    if findings[0].cause and (
-        record.verdict is Verdict.UNKNOWN or all(finding.cause for finding in findings)
-    ):
-        return findings[0].cause, record.verdict
-    return record.gate if record.node else format_finding_headline(findings[0]), record.verdict
+    pass_times = _find_last_pass_times(log) if failing else {}
+    cards = []
+    for problem in group_gate_failures(failing):
+        first = problem.records[0]
+        last_passed_at = pass_times.get((first.gate, first.node, first.roll_id), "")
+        formatter = formatters[first.is_api_only]
+        cards.append(_build_failure_card(problem, log, formatter, last_passed_at))
+    return cards
 
 
 def _build_failure_card(
-    records: Sequence[GateRecord],
-    log: LogState,
-    format_command: Callable[..., str],
-    last_passed_at: str,
+    problem: GateProblem, log: LogState, format_command: Callable[..., str], last_passed_at: str
 ) -> Card:
-    """Return the card for FAIL or UNKNOWN records that have the same problem."""
-    first, (headline, rows) = records[0], summarize_findings(records)
-    gate, findings = gates.find_gate(first.gate), get_record_findings(first)
+    """Return the card for one cause, with the gates that it explains."""
+    records = problem.statements
+    first = records[0]
+    headline, rows = summarize_findings(records)
+    gate = gates.find_gate(first.gate)
+    findings = get_record_findings(first)
     cause = findings[0].cause
-    gate_names = format_gate_names(records, include_nodes=not records[1:])
+    named = problem.records if problem.is_measured else records
+    gate_names = format_gate_names(named, include_nodes=not named[1:])
     status = CardStatus.STOP if gate else CardStatus.FAIL
-    if first.verdict is Verdict.UNKNOWN:
+    if all(record.verdict is Verdict.UNKNOWN for record in problem.records):
         status = CardStatus.UNKNOWN
-        if cause:
-            rows["observed"].insert(0, headline if headline != cause else "")
-            gate_names, headline = "", f"{cause}: {format_gate_names(records)} inconclusive"
+    if first.verdict is Verdict.UNKNOWN and cause:
+        rows["observed"].insert(0, headline if headline != cause else "")
+        gate_names = ""
+        headline = f"{cause}: {format_gate_names(records)} inconclusive"
     nodes = unique_nonempty(record.node or "" for record in records)
     if nodes[1:] and not cause and not any(finding.where for finding in findings):
         rows["observed"].append(f"on {join_abbreviated(nodes)}")
@@ -274,16 +261,41 @@ def _build_failure_card(
         rows = {label: lines for label, lines in rows.items() if label not in HINT_LABELS}
         rows["next"] = [advice.ATTEST_FIRST]
     rows = explain_gate_rows(rows, records)
+    if problem.symptoms:
+        gate_count = len({record.gate for record in named})
+        gate_names = f"{gate_count} gates" if gate_count > _MAX_NAMED_GATES else gate_names
+        rows = _add_symptoms(rows, problem, headline, gate_names)
     if gate and gate.is_declared and len({record.gate for record in records}) == 1:
         rows = {"claim": [to_single_line(first.title or "")], **rows}
     rows["means"] = [to_single_line(str(first.found.get("consequence", "")))]
     follow_up = {}
     if log.undo_tracker.running_drills:
         follow_up["first"] = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
-    step = _format_rerun_advice(records, log.build_graph(), format_command)
+    step = _format_rerun_advice(problem.records, log.build_graph(), format_command)
     follow_up["re-run" if advice.is_suite_command(step) else "next"] = [step]
     footer = _format_stop_instruction(gate, log)
-    return Card(status, gate_names, headline, rows, footer, records, follow_up)
+    return Card(status, gate_names, headline, rows, footer, problem.records, follow_up)
+
+
+def _add_symptoms(
+    rows: dict[str, list[str]], problem: GateProblem, headline: str, gate_names: str
+) -> dict[str, list[str]]:
+    """Return the rows with the gates that the cause explains, and with the repair near the top."""
+    explained = problem.records if problem.is_measured else problem.symptoms
+    gate_ids = unique_nonempty(record.gate for record in explained)
+    # The error of a query that failed for this cause says nothing more about the cluster.
+    effects = [
+        format_finding_headline(get_record_findings(record)[0])
+        for record in problem.symptoms
+        if record.verdict is Verdict.FAIL
+    ]
+    is_named = all(gate_id in gate_names for gate_id in gate_ids)
+    labels = dict.fromkeys([*_CAUSE_LABELS, *rows])
+    rows = rows | {
+        "explains": [] if is_named else [", ".join(gate_ids)],
+        "effects": [text for text in unique_nonempty(effects) if text != headline],
+    }
+    return {label: rows[label] for label in labels if label in rows}
 
 
 def _format_rerun_advice(

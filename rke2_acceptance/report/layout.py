@@ -25,7 +25,7 @@ _MAX_EFFECTS: Final = 2
 _MAX_WARNINGS: Final = 3
 _MAX_HEADLINES: Final = 8
 _WIDE_LABELS: Final = frozenset(
-    {"observed", "examined", "diagnose", "effects", "re-run", "selector", "warnings"}
+    {"observed", "examined", "diagnose", "effects", "explains", "re-run", "selector", "warnings"}
 )
 # A line for known_hosts, or the command that appends one.
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")

@@ -18,6 +18,7 @@ from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.health_checks import find_check
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.run_kinds import find_run_kind
 from rke2_acceptance.queries.context import Context, node_cause
 from rke2_acceptance.queries.findings import Level, mentions_all, split_into_findings
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.findings import Finding
     from rke2_acceptance.queries.polling import Clock
     from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.session.gate_causes import CauseFinder
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
 
@@ -85,6 +87,7 @@ class Examiner:
     _health_results: dict[str, Explanation] = field(default_factory=dict)
     _hanging_nodes: set[str] = field(default_factory=set)
     _objects: ObjectExaminer | None = None
+    _cause_finder: CauseFinder | None = None
     _waiting_gate: GateAttempt | None = None
     _due_at: float = 0.0
     _announced: set[tuple[str, str]] = field(default_factory=set)
@@ -102,7 +105,7 @@ class Examiner:
                 findings += _list_examined_warnings(attempt)
                 explanations += self._examine_objects(findings, self.run.client)
         else:
-            explanations = self._explain_gate(attempt, findings, is_inconclusive=is_inconclusive)
+            explanations = self._explain_gate_failure(attempt, error)
         _record(attempt, explanations)
 
     def explain_warnings(self, attempt: GateAttempt) -> None:
@@ -137,6 +140,30 @@ class Examiner:
             f"suspect: {explanation.suspect}",
         ):
             self.run.live.print_notice(redact(f"{explanation.node}: {line}"))
+
+    def _explain_gate_failure(self, attempt: GateAttempt, error: Exception) -> list[Explanation]:
+        """Explain the measured causes of a gate's findings, and then the findings that remain."""
+        from rke2_acceptance.session.gate_causes import CauseFinder, refer_to_role
+
+        run = self.run
+        findings = split_into_findings(error)
+        explanations: list[Explanation] = []
+        if attempt.gate.symptom_of and not run.cluster.is_api_only:
+            self._cause_finder = self._cause_finder or CauseFinder(
+                run,
+                self.clock,
+                lambda pods: Examiner(run)._examine_objects(pods, RefreshingClient(run.client)),
+            )
+            findings, explanations = self._cause_finder.link(attempt, error)
+        if findings:
+            is_inconclusive = isinstance(error, InconclusiveError)
+            further = self._explain_gate(attempt, findings, is_inconclusive=is_inconclusive)
+            # The servers are examined for any failure, but a measured cause has its own card.
+            covered = {row.node for row in explanations}
+            explanations += [row for row in further if row.node not in covered]
+        if run.cluster.has(Part.RUNBOOK_SITE) and attempt.gate.phase in run.graph.steps:
+            return [refer_to_role(row, run.cluster) for row in explanations]
+        return explanations
 
     def _explain_gate(
         self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool

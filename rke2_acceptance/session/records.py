@@ -77,7 +77,9 @@ def _build_gate_record(
         title=title,
         deviation=attempt.gate.deviation,
         found=serialize_findings(
-            format_failure_reason(attempt), None if attempt.gate.is_user_code else cluster
+            format_failure_reason(attempt),
+            None if attempt.gate.is_user_code else cluster,
+            has_links=bool(attempt.gate.symptom_of),
         )
         if not verdict.satisfies_dependents
         else {},
@@ -102,14 +104,17 @@ def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateR
     )
 
 
-def serialize_findings(text: str, cluster: Cluster | None = None) -> dict[str, Any]:
+def serialize_findings(
+    text: str, cluster: Cluster | None = None, *, has_links: bool = False
+) -> dict[str, Any]:
     """Return a message's findings as redacted log fields, which supplement the short summary.
 
     With a cluster, the commands in the hints are adapted to the nodes on which they are to be run.
+    With `has_links`, each finding keeps its `symptom_of`, by which the cards of gates are grouped.
     """
     message = cast("FindingsMessage", format_findings([text]))
     logged = map(Finding, filter(None, message.findings[:_MAX_LOGGED_ITEMS]))
-    findings = [_serialize_finding(finding, cluster) for finding in logged]
+    findings = [serialize_finding(finding, cluster, has_links=has_links) for finding in logged]
     omitted = len(message.findings[_MAX_LOGGED_ITEMS:])
     parts = _drop_empty_fields(
         findings=findings, since=message.since, consequence=message.consequence, more=omitted
@@ -117,7 +122,9 @@ def serialize_findings(text: str, cluster: Cluster | None = None) -> dict[str, A
     return REDACTOR.redact_fields(parts)
 
 
-def _serialize_finding(finding: Finding, cluster: Cluster | None) -> dict[str, Any]:
+def serialize_finding(
+    finding: Finding, cluster: Cluster | None, *, has_links: bool = False
+) -> dict[str, Any]:
     """Return a finding's fields under the keys of log format 1."""
     return _drop_empty_fields(
         where=finding.where,
@@ -126,8 +133,9 @@ def _serialize_finding(finding: Finding, cluster: Cluster | None) -> dict[str, A
         hint_label=get_hint_label(finding.hint) if finding.hint else "",
         cause=finding.cause,
         code=str(finding.code),
-        rows=finding.details[:_MAX_LOGGED_ITEMS],
+        rows=list(finding.details[:_MAX_LOGGED_ITEMS]),
         seen=finding.observed,
+        symptom_of=has_links and list(map(str, finding.symptom_of)),
     )
 
 

@@ -16,6 +16,7 @@ from msgspec import structs
 
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
 from rke2_acceptance.components.pods.placement import check_node_names_registered
+from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import format_count
@@ -290,7 +291,11 @@ def check_no_reported_problems(status: CiliumStatusReport, cluster: Cluster) -> 
     """Yield a finding for each pod or component of which the CLI reports errors or warnings."""
     for component, pod, problems in status.problems:
         if problems.errors or problems.warnings:
-            yield describe_problems(status, component, pod, problems, cluster)
+            finding = describe_problems(status, component, pod, problems, cluster)
+            # The causes have the names of the workloads. Each agent is a cause of its own.
+            is_about_agent = component == AGENT_DAEMONSET and pod != component
+            cause = Cause.CILIUM_AGENT.on(pod) if is_about_agent else component
+            yield Finding(finding, symptom_of=[cause])
 
 
 def describe_problems(
@@ -399,5 +404,8 @@ def _check_agent_count(
         ]
         message = f"Cilium: {mismatches} agents, but {len(joined_names)} nodes are registered"
         yield Finding(
-            message, details=details[:_MAX_DETAIL_LINES], hint=format_cilium_status_hint(cluster)
+            message,
+            details=details[:_MAX_DETAIL_LINES],
+            hint=format_cilium_status_hint(cluster),
+            symptom_of=[] if details else [Cause.CILIUM_AGENT],
         )

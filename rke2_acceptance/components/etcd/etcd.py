@@ -224,6 +224,7 @@ def check_etcd_voters_where_applied(
             f"{name} had RKE2 earlier, but no longer has it",
             where=name,
             hint=Diagnose("find out who removed RKE2 from this node"),
+            cause=f"RKE2 was removed from {name}",
         )
         for name in sorted(previously_applied.difference(applied.names, unreachable))
     ]

@@ -6,11 +6,12 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.findings.repairs import Effect
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import sanitize
 from rke2_acceptance.queries.commands import TLS
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.partial_results import unexpected_result_error
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -36,6 +37,7 @@ _CURL_NOT_SERVING_REASONS = {
 _CURL_RESTARTING_REASONS = {7: "refused", 28: "timed out", 35: "TLS handshake failed", 56: "reset"}
 _MAX_SUMMARY_LENGTH = 120
 _MAX_REFUSAL_LENGTH = 500  # A TLS error has its cause at the end, after up to two host names.
+_NAME_MISMATCH = "certificate is not valid for"  # Python's words for a name or an address.
 # RKE2 creates this Secret in every cluster. A single object is read from etcd and decrypted,
 # whereas a list may come from the API server's cache.
 _SECRET_PATH = "/api/v1/namespaces/kube-system/secrets/rke2-serving"
@@ -191,6 +193,8 @@ def check_api_ready(readyz: Readyz, cluster: Cluster | None = None) -> Findings:
         details = ["a TLS server responds there, but its readiness is unknown"]
         hint = "compare rke2.yaml on the first control plane with the running API"
         raise InconclusiveError(Finding(observed, details=details, hint=Diagnose(hint)))
+    if _NAME_MISMATCH in readyz.refusal:
+        return (_build_certificate_finding(readyz, cluster),)
     origin = "the bastion" if cluster is None or cluster.bastion else cluster.admin_host
     keepalived = " -u keepalived" if cluster is None or cluster.has(Part.KEEPALIVED) else ""
     details = [f"/readyz through {origin}: {readyz}", "expected 200 and `ok`"]
@@ -199,4 +203,25 @@ def check_api_ready(readyz: Readyz, cluster: Cluster | None = None) -> Findings:
         ()
         if readyz.ready
         else (Finding(f"{api} is not ready", details=details, hint=Diagnose(hint)),)
+    )
+
+
+def _build_certificate_finding(readyz: Readyz, cluster: Cluster | None) -> Finding:
+    """Return the finding that the API's certificate lacks the address of the endpoint."""
+    address = readyz.address
+    if cluster is None or cluster.has(Part.RUNBOOK_SITE):
+        step = (
+            f"Add {address} to `tls-san` in the rke2-server role's variables, and apply the role "
+            "again. Do not edit the host by hand. Nothing has to be wiped."
+        )
+    else:
+        step = (
+            f"Add {address} to `tls-san` on every server. RKE2 renews the certificate when it is "
+            "next restarted, which must be done on one server at a time."
+        )
+    return Finding(
+        f"the API's certificate is not valid for {address}, which `tls-san` must list",
+        details=[str(readyz)],
+        cause=f"the certificate lacks {address}",
+        hint=Fix(step, Effect.HARMLESS),
     )

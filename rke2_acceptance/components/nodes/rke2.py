@@ -13,6 +13,7 @@ from rke2_acceptance.components.nodes.rke2_config import (
 from rke2_acceptance.components.nodes.setting_keys import FORMS, ConfigValues, Form
 from rke2_acceptance.components.nodes.setting_values import describe_setting, reveal_value
 from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.messages.text import sanitize
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
@@ -83,6 +84,7 @@ class AppliedServers:
                 Finding(
                     "RKE2 is not applied on any server",
                     hint=Diagnose("find out why RKE2 was not installed"),
+                    symptom_of=[Cause.RKE2_ABSENT],
                 ),
             )
         findings = [

@@ -14,6 +14,7 @@ from rke2_acceptance.components.nodes.api import (
     read_local_readyz,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
+from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.messages.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
@@ -33,6 +34,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from rke2_acceptance.inventory.cluster import Cluster
+
+_VIP_SHOULD_HAVE_MOVED = (
+    "keepalived should have given it up: look at its check script, whose weight must be 0"
+)
 
 
 class _Address(JsonModel, frozen=True):
@@ -168,7 +173,10 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
     if not status.holders:
         hint = format_unit_hint(best or "each control plane", "keepalived")
         no_holder = Finding(
-            f"no control plane holds the VIP {vip}", expected="expected 1", hint=hint
+            f"no control plane holds the VIP {vip}",
+            expected="expected 1",
+            hint=hint,
+            symptom_of=[Cause.VIP_UNASSIGNED],
         )
         return combine_findings([] if unknown else [no_holder], unknown)
     (holder,), findings = status.holders, []
@@ -178,7 +186,9 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
             f"{holder_message} while its own API is not ready",
             format_unit_hint(holder, "keepalived"),
         )
-        findings.append(Finding(observed, where=holder, details=[reason], hint=hint))
+        details = [f"/readyz on {holder}: {reason}", _VIP_SHOULD_HAVE_MOVED]
+        cause = f"{holder} keeps the VIP"
+        findings.append(Finding(observed, where=holder, details=details, hint=hint, cause=cause))
     higher_priority = [name for name in unready if priority[name] > priority[holder]]
     if best in higher_priority:
         details = [
@@ -193,6 +203,7 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
                 expected=f"expected {best}",
                 details=details,
                 hint=hint,
+                symptom_of=[Cause.KEEPALIVED_DOWN.on(best), Cause.RKE2_DOWN.on(best)],
             )
         )
     return combine_findings(
@@ -227,7 +238,12 @@ def _build_multiple_holders_finding(
         ", ".join(name for name in status.holders if name != preferred_node), "keepalived"
     )
     return Finding(
-        observed, where=", ".join(status.holders), expected="expected 1", details=details, hint=hint
+        observed,
+        where=", ".join(status.holders),
+        expected="expected 1",
+        details=details,
+        hint=hint,
+        cause="several holders of the VIP",
     )
 
 

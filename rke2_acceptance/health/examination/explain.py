@@ -49,6 +49,9 @@ _REMOTE_ADDRESS: Final = re.compile(r"(?:dial tcp |->)(?!127\.|\[::1\])\[?([\w.:
 def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> Explanation:
     """Return what the evidence says about the node's failure, or about one topic if RKE2 runs."""
     state = evidence.state
+    if state.unit.load == "not-found":
+        # Its settings are only the defaults, so no rule about them applies.
+        return Explanation(node.name, examined=(_describe_stop(evidence),))
     lines, examined = _reduce_logs(node, evidence, topic)
     logged = [f"{line.log}: {line.quote}" for line in lines]
     if topic is None:

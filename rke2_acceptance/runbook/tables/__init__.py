@@ -1,5 +1,6 @@
 """The runbook's gates in order. A gate's test refers to its entry by ID: `@gate("C.1")`."""
 
+from dataclasses import replace
 from typing import Final
 
 from rke2_acceptance.procedure.gate import Gate
@@ -15,9 +16,12 @@ from rke2_acceptance.runbook.tables import (
     phase_g,
     phase_w,
 )
+from rke2_acceptance.runbook.tables.symptoms import list_possible_causes
 
 _TABLES_UNTIL_JOIN: Final = (phase_0, phase_b, phase_c, f6, phase_e, phase_d)
 _TABLES_AFTER_JOIN: Final = (phase_d2, phase_w, phase_f, phase_g)
 GATES: Final[tuple[Gate, ...]] = tuple(
-    gate for table in (*_TABLES_UNTIL_JOIN, *_TABLES_AFTER_JOIN) for gate in table.GATES
+    replace(gate, symptom_of=list_possible_causes(gate))
+    for table in (*_TABLES_UNTIL_JOIN, *_TABLES_AFTER_JOIN)
+    for gate in table.GATES
 )

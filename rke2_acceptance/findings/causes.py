@@ -1,0 +1,32 @@
+"""The causes that are measured when a gate does not pass, by the names that `symptom_of` uses."""
+
+from enum import StrEnum
+
+
+class Cause(StrEnum):
+    """A fault that can make several gates fail. Without a node, it stands for any node that has it.
+
+    A name also covers the faults that lead to it. For example, a node's API is down if RKE2 is not
+    installed there.
+    """
+
+    UNREACHABLE = "unreachable"
+    RKE2_ABSENT = "rke2-absent"
+    RKE2_DOWN = "rke2-down"
+    API_DOWN = "api-down"
+    QUERY_FAILS = "query-fails"
+    """The node's API is down or refuses the suite. This explains only inconclusive results."""
+    UNREGISTERED = "unregistered"
+    KEEPALIVED_ABSENT = "keepalived-absent"
+    KEEPALIVED_DOWN = "keepalived-down"
+    VIP_UNASSIGNED = "vip-unassigned"
+    ENDPOINT_DOWN = "endpoint-down"
+    CILIUM_ABSENT = "cilium-absent"
+    CILIUM_AGENT = "cilium"
+    CILIUM_OPERATOR = "cilium-operator"
+    HUBBLE_RELAY = "hubble-relay"
+    COREDNS = "coredns"
+
+    def on(self, node: str = "{node}") -> str:
+        """Return the name of this cause on a node. The default stands for a finding's own node."""
+        return f"{self} {node}"

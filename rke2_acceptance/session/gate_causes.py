@@ -1,0 +1,246 @@
+"""Links the findings of a gate that has not passed to the faults that were measured for it."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rke2_acceptance.applylog.explanations import CAUSES, Explanation
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.findings.causes import Cause
+from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.health.examination.examine import examine_nodes
+from rke2_acceptance.health.examination.gate_causes import Causes, query_causes
+from rke2_acceptance.health.repair_filter import filter_findings
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.queries.context import Context
+from rke2_acceptance.queries.findings import Fix, format_findings, reword, split_into_findings
+from rke2_acceptance.queries.prefetch import RefreshingClient, prefetch
+from rke2_acceptance.queries.query import run_query
+from rke2_acceptance.session.records import serialize_finding
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.findings import Finding
+    from rke2_acceptance.queries.polling import Clock
+    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.session.outcomes import GateAttempt
+    from rke2_acceptance.session.run_state import RunState
+
+_MAX_AGE_SECONDS: Final = 15.0
+"""Gates that fail at once share one measurement. After a gate has waited, it is taken again."""
+_MAX_WORKERS: Final = 10
+_HOST_CAUSES: Final = frozenset({Cause.RKE2_DOWN, Cause.API_DOWN, Cause.UNREGISTERED, "etcd-down"})
+_POD_CAUSES: Final = frozenset(
+    {Cause.CILIUM_AGENT, Cause.CILIUM_OPERATOR, Cause.HUBBLE_RELAY, Cause.COREDNS}
+)
+_SETTINGS_FILE: Final = re.compile(r"(?:/etc/rancher/rke2/|\bconfig\.yaml)[\w./*-]*(?<!\.)")
+_SETTINGS_CHANGE: Final = re.compile(
+    r"(?i)\b(?:set|correct|add|remove|change|copy|use|give|make)\b.*"
+    rf"(?:{_SETTINGS_FILE.pattern}|RKE2's configuration"
+    r"|`(?:[\w-]+-(?:arg|cidr|ip|name|san|address|label|taint)|cni|server|token)`)"
+)
+
+
+@dataclass
+class CauseFinder:
+    """Measures and examines the faults behind the failed gates of one run.
+
+    Attributes:
+        examine_objects: Explains the pods that some findings are about.
+    """
+
+    run: RunState
+    clock: Clock
+    examine_objects: Callable[[Sequence[Finding]], list[Explanation]]
+    _causes: Causes = field(default_factory=Causes)
+    _nodes: frozenset[Node] = frozenset()
+    _expires_at: float = 0.0
+    _explanations: dict[str, list[Explanation]] = field(default_factory=dict)
+
+    def link(
+        self, attempt: GateAttempt, error: Exception
+    ) -> tuple[list[Finding], list[Explanation]]:
+        """Record the causes of the error's findings, and put their ids into `symptom_of`.
+
+        Returns:
+            The findings that no measured cause explains, and the explanations of the causes.
+        """
+        findings = split_into_findings(error)
+        message = str(error)
+        is_inconclusive = isinstance(error, InconclusiveError)
+        # A consequence, such as an exposed credential, must head a card of its own.
+        has_consequence = getattr(message, "consequence", "")
+        if has_consequence or not (is_inconclusive or isinstance(error, CheckFailedError)):
+            return findings, []
+        # The transport's own findings already name their cause, and a login must not be repeated.
+        if is_inconclusive and all(finding.cause and finding.code for finding in findings):
+            return findings, []
+        cluster = self.run.cluster
+        options = [
+            _list_options(cluster, attempt, finding, is_inconclusive=is_inconclusive)
+            for finding in findings
+        ]
+        names = {name.partition(" ")[0] for groups in options for row in groups for name in row}
+        causes = Causes()
+        if not names.isdisjoint(Cause):
+            causes = self._measure(attempt, findings, is_inconclusive=is_inconclusive)
+        used: dict[str, Finding] = {}
+        linked = []
+        unexplained = []
+        for finding, groups in zip(findings, options, strict=True):
+            matches = [_find_cause(causes, finding, group) for group in groups]
+            chains = [causes.list_chain(match) for match in matches if match]
+            if chains and all(matches):
+                used |= {cause.id: cause for chain in chains for cause in chain}
+                linked.append(finding.copy_with(symptom_of=(chains[0][0].id,)))
+            else:
+                unexplained.append(finding)
+                # Whether the gates among these names have failed is known only after the run.
+                gates = groups[0] if len(groups) == 1 and not finding.cause else []
+                linked.append(finding.copy_with(symptom_of=tuple(filter(_is_gate, gates))))
+        error.args = (format_findings(linked, since=getattr(message, "since", "")),)
+        return unexplained, self._record(attempt, list(used.values()), causes)
+
+    def _measure(
+        self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool
+    ) -> Causes:
+        """Return the faults of the cluster, its servers and the workers that the findings name."""
+        run = self.run
+        cluster = run.cluster
+        names = {name for finding in findings for name in _list_subjects(cluster, finding)}
+        named = [node for node in cluster.workers if node.name in names]
+        workers = list(dict.fromkeys([*named, *cluster.workers]))[:_MAX_WORKERS]
+        has_api_access = run.graph.rules.has_api_access(attempt.gate.phase)
+        # Before the workers have joined, they may be powered off.
+        has_workers = named or (has_api_access and run.ledger.read().current.has_workers)
+        nodes = [*cluster.control_planes, *(workers if has_workers else ())]
+        if self.clock() < self._expires_at and self._nodes.issuperset(nodes):
+            return self._causes
+
+        def measure(client: Client) -> Causes:
+            ctx = self._create_context(client)
+            return run_query(ctx.client, query_causes(ctx, nodes, has_api_access=has_api_access))
+
+        # Refreshing would repeat a request that has just timed out.
+        client = run.client if is_inconclusive else RefreshingClient(run.client)
+        prefetch(client, [measure], include_secrets=True, bundle=False)
+        self._causes = measure(client)
+        self._nodes = frozenset(nodes)
+        self._explanations = {}
+        self._expires_at = self.clock() + _MAX_AGE_SECONDS
+        return self._causes
+
+    def _create_context(self, client: Client) -> Context:
+        """Return a context whose commands use each node's own paths."""
+        cluster = self.run.cluster
+        return Context(cluster, PathLookupClient(cluster, client), "", datetime.now(UTC), {})
+
+    def _record(
+        self, attempt: GateAttempt, used: Sequence[Finding], causes: Causes
+    ) -> list[Explanation]:
+        """Store the causes in the attempt's facts, and return the explanations of the deepest."""
+        roots = [cause for cause in used if not cause.symptom_of]
+        self._examine([root for root in roots if root.id not in self._explanations], causes)
+        cluster = self.run.cluster
+        may_send = self.run.graph.rules.has_api_access(attempt.gate.phase)
+        ctx = self._create_context(self.run.client)
+        entries = []
+        explanations = []
+        for cause in filter_findings(used, ctx, may_send=may_send):
+            rows = self._explanations.get(cause.id, [])
+            # The same fault on several nodes is one cause, unless their suspects differ.
+            parts = [cause.observed.replace(cause.where, ""), *(row.suspect for row in rows)]
+            if cause.fix and cause.diagnose:
+                # The log has only one hint for each finding.
+                commands = tuple(adapt_advice(cluster, step) for step in cause.diagnose)
+                rows = [*rows, Explanation(cause.where, diagnose=commands, findings=(cause.id,))]
+            hint = Fix("\n".join(cause.fix)) if cause.fix else cause.hint
+            stored = cause.copy_with(cause=cause.cause or " ".join(parts), hint=hint)
+            entries.append(serialize_finding(stored, cluster, has_links=True))
+            explanations += rows
+        if entries:
+            attempt.facts[CAUSES] = entries
+        return explanations
+
+    def _examine(self, roots: Sequence[Finding], causes: Causes) -> None:
+        """Search the logs of the hosts and the pods that have these faults."""
+        cluster = self.run.cluster
+        ids = {root.where: root.id for root in roots if root.code in _HOST_CAUSES}
+        rows = []
+        if ids:
+            # A server that has not been applied yet refuses connections, which is no fault.
+            installed = tuple(n for n in cluster.nodes if n.name not in causes.absent_nodes)
+            nodes = [node for node in installed if node.name in ids]
+            client = RefreshingClient(self.run.client)
+            for row in examine_nodes(replace(cluster, nodes=installed), client, nodes):
+                rows.append(msgspec.structs.replace(row, findings=(ids[row.node],)))
+        if pods := [root for root in roots if root.code in _POD_CAUSES]:
+            rows += self.examine_objects(pods)
+        for root in roots:
+            self._explanations[root.id] = [row for row in rows if root.id in row.findings]
+
+
+def _list_subjects(cluster: Cluster, finding: Finding) -> list[str]:
+    """Return the names of the nodes that a finding is about."""
+    known = {node.name for node in cluster.nodes}
+    return [name for name in finding.where.split(", ") if name in known]
+
+
+def _list_options(
+    cluster: Cluster, attempt: GateAttempt, finding: Finding, *, is_inconclusive: bool
+) -> list[list[str]]:
+    """Return the names that could explain the finding, in one list for each of its nodes."""
+    declared = [name for name in attempt.gate.symptom_of if name != Cause.QUERY_FAILS]
+    subjects = _list_subjects(cluster, finding)
+    if is_inconclusive and Cause.QUERY_FAILS in attempt.gate.symptom_of:
+        if subjects:
+            declared += [Cause.QUERY_FAILS.on(), Cause.UNREGISTERED.on()]
+        else:
+            declared += [Cause.ENDPOINT_DOWN]
+    return [
+        [name.replace("{node}", subject) for name in (*finding.symptom_of, *declared)]
+        for subject in subjects or [""]
+    ]
+
+
+def _find_cause(causes: Causes, finding: Finding, names: Iterable[str]) -> Finding | None:
+    """Return the measured fault that explains the finding, if one does."""
+    present = [causes.by_name[name] for name in names if name in causes.by_name]
+    if not finding.cause:
+        return next(iter(present), None)
+    # A finding that states its own cause is a separate problem, with these exceptions.
+    for cause in present:
+        is_same = finding.cause in {cause.cause, cause.observed}
+        is_missing_file = cause.code == Cause.RKE2_ABSENT and cause.where in finding.cause
+        is_about_endpoint = finding.cause.startswith("the API at ")
+        if is_same or is_missing_file or is_about_endpoint:
+            return cause
+    return None
+
+
+def _is_gate(name: str) -> bool:
+    """Return whether a name in `symptom_of` stands for the failure of a gate."""
+    return name[:1].isupper()
+
+
+def refer_to_role(explanation: Explanation, cluster: Cluster) -> Explanation:
+    """Turn a repair that edits a node's settings into one that changes its Ansible role."""
+    node = next((node for node in cluster.nodes if node.name == explanation.node), None)
+    if node is None or not any(map(_SETTINGS_CHANGE.search, explanation.fix)):
+        return explanation
+    role = "rke2-server" if node.role is Role.CONTROL_PLANE else "rke2-agent"
+    in_role = f"in the variables of the {role} role"
+    steps = [
+        reword(step, re.sub(rf"\bin {_SETTINGS_FILE.pattern}", in_role, step))
+        for step in explanation.fix
+    ]
+    first = f"Do not edit the host by hand. Correct the {role} role's variables and apply it again:"
+    return msgspec.structs.replace(explanation, fix=(first, *steps))

@@ -53,6 +53,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     def __post_init__(self) -> None:
         # msgspec does not encode a subclass of `str`, such as `Fix`.
         msgspec.structs.force_setattr(self, "fix", tuple(map(str, self.fix)))
+        msgspec.structs.force_setattr(self, "diagnose", tuple(map(str, self.diagnose)))
 
 
 def get_explanations(records: Iterable[GateRecord]) -> list[Explanation]:

@@ -20,6 +20,7 @@ from rke2_acceptance.cli.help import Help, wrap
 from rke2_acceptance.cli.selectors import PHASES, find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.findings.catalog import CatalogEntry, find_entry, list_codes
+from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.findings.repairs import describe_conditions
 from rke2_acceptance.gates import (
     FREEZE_ADVICE,
@@ -76,6 +77,10 @@ _OPTIONS: Final = {
     "--inventory": {"metavar": "FILE", "help": "the cluster (default: $RKE2_INVENTORY, or none)"},
     "--reports": {"metavar": "DIR", "help": "the logs that record your own gates, if needed"},
 }
+_ENDPOINT_CAUSES: Final = (
+    "The API's certificate must be valid for the endpoint's address, so `tls-san` must list it. "
+    "The endpoint must also lead to a server whose own API is ready. Neither needs a rollback."
+)
 _LIST_HELP: Final = """\
 List the gates of the runbook, of upgrades and of maintenance in running order, and the checks.
 With `gates` (the runbook's), `checks` or a phase such as `c`, list only those.
@@ -374,6 +379,7 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     yield "runbook", gate.section
     yield "STOP if", gate.stop
     yield "deviation", gate.deviation or ""
+    yield "check first", _ENDPOINT_CAUSES if Cause.ENDPOINT_DOWN in gate.symptom_of else ""
     for rollback in group_by_rollback([gate.id], graph):
         yield from _label_first_lines(rollback.rows)
     yield "plan", f"{COMMAND_NAME} plan {gate.id}"

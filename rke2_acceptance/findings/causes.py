@@ -13,6 +13,7 @@ class Cause(StrEnum):
     UNREACHABLE = "unreachable"
     RKE2_ABSENT = "rke2-absent"
     RKE2_DOWN = "rke2-down"
+    ETCD_DOWN = "etcd-down"
     API_DOWN = "api-down"
     QUERY_FAILS = "query-fails"
     """The node's API is down or refuses the suite. This explains only inconclusive results."""
@@ -25,6 +26,8 @@ class Cause(StrEnum):
     CILIUM_AGENT = "cilium"
     CILIUM_OPERATOR = "cilium-operator"
     HUBBLE_RELAY = "hubble-relay"
+    NO_FLOWS = "no-flows"
+    """Hubble's relay or an agent is down. This explains only inconclusive results."""
     COREDNS = "coredns"
 
     def on(self, node: str = "{node}") -> str:

@@ -308,7 +308,7 @@ def require_success(result: Result) -> CommandResult:
             output,
             f"{_get_program_name(output)} failed",
             detail,
-            Diagnose("fix the error; the report has the full output"),
+            Diagnose("the report has the whole command and its output"),
         )
     return output
 

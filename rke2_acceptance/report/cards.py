@@ -255,6 +255,10 @@ def _build_failure_card(
     nodes = unique_nonempty(record.node or "" for record in records)
     if nodes[1:] and not cause and not any(finding.where for finding in findings):
         rows["observed"].append(f"on {join_abbreviated(nodes)}")
+    if problem.is_measured and nodes[1:] and headline.startswith(f"{nodes[0]}: "):
+        headline = join_abbreviated(nodes) + headline.removeprefix(nodes[0])
+        same = f"the same on {join_abbreviated(nodes[1:])}"
+        rows["observed"] = [row for row in rows["observed"] if row != same]
     time = last_passed_at[:16].removeprefix(f"{first.started:%Y-%m-%d}T").replace("T", " ")
     rows["since"] = ["; ".join(unique_nonempty([*rows["since"], time and f"last PASS {time}Z"]))]
     if findings[0].code == FindingCode.SIGN_OFF_REQUIRED:

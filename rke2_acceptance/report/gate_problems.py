@@ -27,7 +27,8 @@ class GateProblem:
 
     Attributes:
         statements: Copies of records that have only the findings that state the cause.
-        symptoms: Copies of records that have only the findings that the cause explains.
+        symptoms: Copies of records that have only the findings that the cause explains. The
+            causes that follow from it come first.
         records: The complete records of both, in their original order.
         is_measured: Whether the cause was measured after the gates had failed.
     """
@@ -76,7 +77,7 @@ def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
         problems.append(
             GateProblem(
                 list({id(part.record): part.record for part in stating}.values()),
-                [part.record for part in explained if not part.is_measured],
+                [part.record for part in explained],
                 [record for record in records if id(record) in sources],
                 stating[0].is_measured,
             )

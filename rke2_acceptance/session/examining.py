@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
@@ -154,7 +155,9 @@ class Examiner:
                 self.clock,
                 lambda pods: Examiner(run)._examine_objects(pods, RefreshingClient(run.client)),
             )
-            findings, explanations = self._cause_finder.link(attempt, error)
+            # An examination must never change a verdict. Without it, each gate keeps its card.
+            with suppress(Exception):
+                findings, explanations = self._cause_finder.link(attempt, error)
         if findings:
             is_inconclusive = isinstance(error, InconclusiveError)
             further = self._explain_gate(attempt, findings, is_inconclusive=is_inconclusive)

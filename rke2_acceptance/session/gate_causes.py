@@ -37,7 +37,9 @@ if TYPE_CHECKING:
 _MAX_AGE_SECONDS: Final = 15.0
 """Gates that fail at once share one measurement. After a gate has waited, it is taken again."""
 _MAX_WORKERS: Final = 10
-_HOST_CAUSES: Final = frozenset({Cause.RKE2_DOWN, Cause.API_DOWN, Cause.UNREGISTERED, "etcd-down"})
+_HOST_CAUSES: Final = frozenset(
+    {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED}
+)
 _POD_CAUSES: Final = frozenset(
     {Cause.CILIUM_AGENT, Cause.CILIUM_OPERATOR, Cause.HUBBLE_RELAY, Cause.COREDNS}
 )
@@ -71,7 +73,7 @@ class CauseFinder:
         """Record the causes of the error's findings, and put their ids into `symptom_of`.
 
         Returns:
-            The findings that no measured cause explains, and the explanations of the causes.
+            The findings that still need an examination, and the explanations of the causes.
         """
         findings = split_into_findings(error)
         message = str(error)
@@ -82,7 +84,7 @@ class CauseFinder:
             return findings, []
         # The transport's own findings already name their cause, and a login must not be repeated.
         if is_inconclusive and all(finding.cause and finding.code for finding in findings):
-            return findings, []
+            return [], []
         cluster = self.run.cluster
         options = [
             _list_options(cluster, attempt, finding, is_inconclusive=is_inconclusive)
@@ -102,12 +104,15 @@ class CauseFinder:
                 used |= {cause.id: cause for chain in chains for cause in chain}
                 linked.append(finding.copy_with(symptom_of=(chains[0][0].id,)))
             else:
-                unexplained.append(finding)
+                # If a query has failed for a known reason, a node's logs would only mislead.
+                if not (is_inconclusive and finding.cause):
+                    unexplained.append(finding)
                 # Whether the gates among these names have failed is known only after the run.
                 gates = groups[0] if len(groups) == 1 and not finding.cause else []
                 linked.append(finding.copy_with(symptom_of=tuple(filter(_is_gate, gates))))
+        explanations = self._record(attempt, list(used.values()), causes)
         error.args = (format_findings(linked, since=getattr(message, "since", "")),)
-        return unexplained, self._record(attempt, list(used.values()), causes)
+        return unexplained, explanations
 
     def _measure(
         self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool
@@ -119,9 +124,8 @@ class CauseFinder:
         named = [node for node in cluster.workers if node.name in names]
         workers = list(dict.fromkeys([*named, *cluster.workers]))[:_MAX_WORKERS]
         has_api_access = run.graph.rules.has_api_access(attempt.gate.phase)
-        # Before the workers have joined, they may be powered off.
-        has_workers = named or (has_api_access and run.ledger.read().current.has_workers)
-        nodes = [*cluster.control_planes, *(workers if has_workers else ())]
+        # The pods that later gates are about may run on any worker.
+        nodes = [*cluster.control_planes, *(workers if named or has_api_access else ())]
         if self.clock() < self._expires_at and self._nodes.issuperset(nodes):
             return self._causes
 
@@ -177,7 +181,8 @@ class CauseFinder:
         rows = []
         if ids:
             # A server that has not been applied yet refuses connections, which is no fault.
-            installed = tuple(n for n in cluster.nodes if n.name not in causes.absent_nodes)
+            absent = causes.absent_nodes
+            installed = tuple(node for node in cluster.nodes if node.name not in absent)
             nodes = [node for node in installed if node.name in ids]
             client = RefreshingClient(self.run.client)
             for row in examine_nodes(replace(cluster, nodes=installed), client, nodes):
@@ -198,7 +203,8 @@ def _list_options(
     cluster: Cluster, attempt: GateAttempt, finding: Finding, *, is_inconclusive: bool
 ) -> list[list[str]]:
     """Return the names that could explain the finding, in one list for each of its nodes."""
-    declared = [name for name in attempt.gate.symptom_of if name != Cause.QUERY_FAILS]
+    excluded = {Cause.QUERY_FAILS} if is_inconclusive else {Cause.QUERY_FAILS, Cause.NO_FLOWS}
+    declared = [name for name in attempt.gate.symptom_of if name not in excluded]
     subjects = _list_subjects(cluster, finding)
     if is_inconclusive and Cause.QUERY_FAILS in attempt.gate.symptom_of:
         if subjects:

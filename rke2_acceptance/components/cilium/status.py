@@ -250,7 +250,12 @@ def check_cilium_status(
     """Return a finding for each error, warning, missing component and missing agent."""
     findings = (
         *check_no_reported_problems(status, cluster),
-        *(finding for _, finding in check_cilium_deployments(status, cluster)),
+        *(
+            finding
+            if isinstance(finding, PermanentFinding)
+            else Finding(finding, symptom_of=[name])
+            for name, finding in check_cilium_deployments(status, cluster)
+        ),
         *_check_agent_count(status, registered, cluster),
     )
     reports_relay = RELAY_DEPLOYMENT in (status.pod_state or {}) or RELAY_DEPLOYMENT in (

@@ -35,6 +35,10 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
 
+_CHECK_VRRP = (
+    "if keepalived runs on each holder, they do not hear each other: compare their router IDs and "
+    "peers, and allow IP protocol 112"
+)
 _VIP_SHOULD_HAVE_MOVED = (
     "keepalived should have given it up: look at its check script, whose weight must be 0"
 )
@@ -186,7 +190,7 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
             f"{holder_message} while its own API is not ready",
             format_unit_hint(holder, "keepalived"),
         )
-        details = [f"/readyz on {holder}: {reason}", _VIP_SHOULD_HAVE_MOVED]
+        details = [reason, _VIP_SHOULD_HAVE_MOVED]
         cause = f"{holder} keeps the VIP"
         findings.append(Finding(observed, where=holder, details=details, hint=hint, cause=cause))
     higher_priority = [name for name in unready if priority[name] > priority[holder]]
@@ -234,9 +238,8 @@ def _build_multiple_holders_finding(
     if preferred_node not in {"", *status.holders} and cluster.node(preferred_node).vip_priority:
         details.append(f"{preferred_node} should have it (highest priority with a ready API)")
     observed = f"{len(status.holders)} nodes hold the VIP {cluster.network.vip}"
-    hint = format_unit_hint(
-        ", ".join(name for name in status.holders if name != preferred_node), "keepalived"
-    )
+    others = ", ".join(name for name in status.holders if name != preferred_node)
+    hint = Diagnose(f"{format_unit_hint(others, 'keepalived')}\n{_CHECK_VRRP}")
     return Finding(
         observed,
         where=", ".join(status.holders),

@@ -16,6 +16,7 @@ from rke2_acceptance.components.pods import system_components as pods
 from rke2_acceptance.components.vip.vip import Vip, VipStatus
 from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.findings.repairs import Effect
+from rke2_acceptance.health.examination.log_reader import format_log_command
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import sanitize
@@ -23,6 +24,7 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, split_into_findings
 from rke2_acceptance.queries.host.tcp import TcpResult
 from rke2_acceptance.queries.host.units import Unit, Units, format_unit_hint
+from rke2_acceptance.queries.known_causes import Log
 from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
 from rke2_acceptance.queries.kube.pods import PodList
 from rke2_acceptance.queries.kube.workloads import DaemonSets
@@ -195,36 +197,47 @@ def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) ->
 def _add_api_cause(causes: Causes, cluster: Cluster, host: _HostState) -> None:
     """Add the fault of a server on which RKE2 runs, but its etcd or its API server does not."""
     name = host.node.name
-    readyz = host.readyz
     if causes.find([Cause.API_DOWN.on(name)]) or isinstance(host.rke2, Unknown):
         return
-    is_unready = isinstance(readyz, Readyz) and not (readyz.ready or readyz.unauthorized)
-    details = [f"/readyz on the server itself: {readyz}"] if is_unready else []
+    response = _describe_unready_api(host.readyz)
     lost_members = []
-    if host.etcd_port is TcpResult.REFUSED and (is_unready or readyz is None):
+    if host.etcd_port is TcpResult.REFUSED and (response or host.readyz is None):
+        code = Cause.ETCD_DOWN
         observed = "etcd is not running, although rke2-server is"
-    elif is_unready:
+    elif response:
+        code = Cause.API_DOWN
+        lost_members = _list_lost_majority(causes, cluster)
         observed = "its API server is not ready"
-        members = [node.name for node in cluster.etcd_nodes if node.name not in causes.absent_nodes]
-        down = [Cause.API_DOWN.on(member) for member in members]
-        down = [name for name in down if name in causes.by_name]
-        # Without quorum, the API servers of the remaining members cannot be ready either.
-        if 2 * len(down) >= len(members):
-            lost_members = [name for name in down if _is_member_lost(causes.by_name[name])]
-            lost_members = lost_members if 2 * len(lost_members) >= len(members) else []
+        observed += ", because etcd has no quorum" if lost_members else ""
     else:
         return
-    hint = Diagnose(f"change nothing; {format_unit_hint(name, 'rke2-server')}")
-    code = "etcd-down" if observed.startswith("etcd") else Cause.API_DOWN
-    finding = Finding(observed, where=name, code=code, details=details, hint=hint)
-    causes.add(
-        finding, Cause.API_DOWN.on(name), Cause.QUERY_FAILS.on(name), symptom_of=lost_members
+    log = format_log_command(host.node, Log.ETCD if code is Cause.ETCD_DOWN else Log.API_SERVER)
+    finding = Finding(
+        observed,
+        where=name,
+        code=code,
+        details=[f"/readyz on the server itself: {response}"] if response else [],
+        hint=Diagnose(f"on {name}: {log}\non {name}: {format_log_command(host.node, Log.JOURNAL)}"),
     )
+    names = (Cause.API_DOWN.on(name), Cause.QUERY_FAILS.on(name))
+    causes.add(finding, *names, symptom_of=lost_members)
 
 
-def _is_member_lost(cause: Finding) -> bool:
-    """Return whether the fault may have taken the server's etcd member down."""
-    return cause.code != Cause.API_DOWN
+def _describe_unready_api(readyz: Readyz | Unknown | None) -> str:
+    """Return the response of an API server that is not ready, or else an empty string."""
+    if isinstance(readyz, Unknown):
+        # The host has answered other commands, so it is the API server that hangs.
+        is_timeout = "timed out" in split_into_findings(readyz.reason)[0].observed
+        return "no response" if is_timeout else ""
+    return "" if readyz is None or readyz.ready or readyz.unauthorized else str(readyz)
+
+
+def _list_lost_majority(causes: Causes, cluster: Cluster) -> list[str]:
+    """Return the ids of the faults of etcd's members, if the other members are too few."""
+    members = [node.name for node in cluster.etcd_nodes if node.name not in causes.absent_nodes]
+    faults = (causes.find([Cause.API_DOWN.on(name)]) for name in members)
+    lost = [fault.id for fault in faults if fault and fault.code != Cause.API_DOWN]
+    return lost if 2 * len(lost) >= len(members) else []
 
 
 def _add_credentials_cause(
@@ -263,8 +276,6 @@ def _add_registration_cause(
         details=[f"the API has {known}"],
         hint=Diagnose(f"{format_unit_hint(name, unit)}\nkubectl get nodes -o wide"),
     )
-    # A node that was installed and has stopped since keeps its Node object, but not one that
-    # never started.
     causes.add(finding, symptom_of=[Cause.API_DOWN.on(name)])
 
 
@@ -376,6 +387,7 @@ def _add_pod_causes(causes: Causes, ctx: Context, registered: NodeList) -> Query
         for node in joined:
             _add_agent_cause(causes, node, agents)
         _add_component_causes(causes, Cause.CILIUM_OPERATOR, pods.CILIUM_OPERATOR, operators)
+    if cluster.has(Part.HUBBLE):
         _add_component_causes(causes, Cause.HUBBLE_RELAY, pods.HUBBLE_RELAY, relays)
     # One pod of CoreDNS that works is enough to answer.
     if not any(pod.healthy for pod in coredns.pods):
@@ -398,7 +410,11 @@ def _build_no_cilium_finding(cluster: Cluster) -> Finding:
 def _add_agent_cause(causes: Causes, node: Node, agents: PodList) -> None:
     """Add the fault of a node whose Cilium agent is missing or not Ready."""
     own_pods = [pod for pod in agents.pods if pod.node == node.name]
-    names = [Cause.CILIUM_AGENT, *(Cause.CILIUM_AGENT.on(pod.name) for pod in own_pods)]
+    names = [
+        Cause.CILIUM_AGENT,
+        Cause.NO_FLOWS,
+        *(Cause.CILIUM_AGENT.on(pod.name) for pod in own_pods),
+    ]
     down = causes.find([Cause.RKE2_DOWN.on(node.name)])
     if down:
         # Without a kubelet, a pod keeps the status that it last had.
@@ -415,10 +431,11 @@ def _add_agent_cause(causes: Causes, node: Node, agents: PodList) -> None:
 def _add_component_causes(
     causes: Causes, cause: Cause, component: pods.Component, pod_list: PodList
 ) -> None:
-    """Add a fault for each pod of a Deployment that is not Ready."""
-    for finding in map(Finding, pods.check_pods_ready(pod_list.pods, component.name)):
+    """Add a fault for each pod of a Deployment that is not Ready, or one if it has no pod."""
+    names = [cause, Cause.NO_FLOWS] if cause is Cause.HUBBLE_RELAY else [cause]
+    for finding in map(Finding, pods.check_component_running(pod_list, component, min_pods=1)):
         deeper = [Cause.RKE2_DOWN.on(finding.where)]
         # The operator uses the host's network, so it needs no agent.
         if cause is not Cause.CILIUM_OPERATOR:
             deeper.append(Cause.CILIUM_AGENT.on(finding.where))
-        causes.add(finding.copy_with(code=cause), cause, symptom_of=deeper)
+        causes.add(finding.copy_with(code=cause), *names, symptom_of=deeper)

@@ -59,6 +59,7 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "D2.ciliumnodes": (*_AGENT, Cause.CILIUM_ABSENT),
     "D2.dns": (Cause.COREDNS,),
     "D2.dns-utils": (Cause.COREDNS, "D2.dns"),
+    "D2.netpol": (Cause.NO_FLOWS,),
     "D2.status": (Cause.CILIUM_ABSENT,),
     "D2.connectivity": (Cause.CILIUM_AGENT, Cause.HUBBLE_RELAY, Cause.COREDNS),
     "D2.hubble": _HUBBLE,

@@ -1,0 +1,253 @@
+"""One fault gives one card that is headed by its cause, and two faults give two cards."""
+
+import random
+import re
+from datetime import UTC, datetime
+from itertools import combinations
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.applylog.explanations import Explanation
+from rke2_acceptance.applylog.record import GateRecord
+from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.findings.causes import Cause
+from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.gates import GATES, get_gate, select_procedure
+from rke2_acceptance.health.examination.gate_causes import find_keepalived_error
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.report.cards import CardStatus, build_problem_cards
+from rke2_acceptance.report.layout import format_card
+from rke2_acceptance.session.examining import Examiner
+from rke2_acceptance.session.gate_causes import refer_to_role
+from rke2_acceptance.session.records import serialize_findings
+from selftests.components.gate_runner import run_gate
+from selftests.health.harness import reply
+from selftests.passed import CONTROL_PLANES, NODES
+from selftests.rolls.harness import serve_roll
+
+PHASE_B = ("B.1", "B.2", "B.3", "B.4", "B.5", "B.6", "B.7", "B.8")
+PHASE_C = ("C.1", "C.2", *(f"C.3[{name}]" for name in CONTROL_PLANES), "C.4", "C.7", "C.8")
+PHASE_E = ("E.2", "E.3", "E.4", "E.5")
+WORKER = "rke-platform01"
+PHASE_D = (f"D.1[{WORKER}]", "D.2", f"D.5[{WORKER}]", f"D.6[{WORKER}]")
+TWO_CLUSTERS = {"etcd-two-clusters": ["rke-cp02", "rke-cp03"]}
+TWO_HOLDERS = {"vip-held-by": ["rke-cp01", "rke-cp03"]}
+
+# Each fault of phase C has the part that it breaks, and the words that must head its card.
+FAULTS = (
+    ("etcd", {"server-stopped": "rke-cp02"}, "rke-cp02: rke2-server.service is stopped"),
+    ("etcd", {"etcd-member-down": "rke-cp02"}, "rke-cp02: etcd is not running"),
+    ("etcd", TWO_CLUSTERS, "there are 2 etcd clusters"),
+    ("keepalived", {"keepalived-stopped": "rke-cp02"}, "rke-cp02: keepalived.service is stopped"),
+    ("keepalived", {"keepalived-failed": "rke-cp03"}, "rke-cp03: keepalived.service is not run"),
+    ("vip", TWO_HOLDERS, "2 nodes hold the VIP"),
+    ("node", {"node-unregistered": "rke-cp03"}, "rke-cp03 is not registered"),
+    ("pod", {"platform-pod-on-cp": "rke-cp01"}, "runs on rke-cp01"),
+)
+PAIRS = [pair for pair in combinations(FAULTS, 2) if pair[0][0] != pair[1][0]]
+SEED = 70
+
+
+@pytest.fixture(scope="module")
+def shared_lab(tmp_path_factory):
+    with serve_roll(tmp_path_factory.mktemp("lab")) as lab:
+        lab.client.forget = lab.client.clear_cache
+        yield lab
+
+
+@pytest.fixture
+def run_gates(shared_lab, tmp_path):
+    """Return a function that applies faults, runs gates in this process and returns the cards."""
+
+    def run(keys, *faults, changes=()):
+        shared_lab.reset()
+        shared_lab.apply({"faults": list(faults)}, *changes)
+        state = SimpleNamespace(
+            cluster=shared_lab.cluster,
+            client=shared_lab.client,
+            graph=select_procedure().expand(NODES),
+            ledger=SimpleNamespace(folder=tmp_path, run="1"),
+        )
+        examiner = Examiner(state, clock=lambda: 0.0)
+        records = [run_and_examine(examiner, key) for key in keys]
+        return build_problem_cards([record for record in records if record], LogState())
+
+    return run
+
+
+def run_and_examine(examiner, key):
+    """Return the record of a gate as a run would log it, or None if the gate passes."""
+    gate_id, _, node = key.removesuffix("]").partition("[")
+    cluster = examiner.run.cluster
+    outcome = run_gate(examiner.run.client, gate_id, node)
+    if outcome.verdict == "PASS":
+        return None
+    error = (CheckFailedError if outcome.verdict == "FAIL" else InconclusiveError)(outcome.text)
+    attempt = SimpleNamespace(
+        gate=get_gate(gate_id), node=cluster.node(node) if node else None, facts={}
+    )
+    examiner.explain_failure(attempt, error)
+    assert str(error) == outcome.text
+    found = serialize_findings(str(error), cluster, has_links=True)
+    return create_record(gate_id, found, outcome.verdict, node or None, attempt.facts)
+
+
+def create_record(gate_id, found, verdict="FAIL", node=None, facts=None, run="1"):
+    return GateRecord(
+        gate=gate_id,
+        node=node,
+        verdict=Verdict(verdict),
+        summary="",
+        evidence=[],
+        facts=facts or {},
+        started=datetime.now(UTC),
+        seconds=0.0,
+        stop="",
+        section="",
+        title="",
+        deviation=None,
+        found=found,
+        run=run,
+    )
+
+
+def get_text(card):
+    return " ".join(" ".join(format_card(card, None)).split())
+
+
+def assert_each_has_a_card(cards, *headlines):
+    shown = [card.headline for card in cards]
+    assert len(cards) == len(headlines), shown
+    assert all(any(text in headline for headline in shown) for text in headlines), shown
+
+
+SINGLE_FAULTS = {
+    "server stopped": (PHASE_C, [FAULTS[0][1]], FAULTS[0][2], "systemctl start"),
+    "holder stopped": (PHASE_C, [{"server-stopped": "rke-cp01"}], "rke-cp01: rke2-server", "C.3"),
+    "not applied": (
+        PHASE_C,
+        [{"applied-control-planes": 2}],
+        "rke-cp03: RKE2 is not installed",
+        "playbook",
+    ),
+    "keepalived absent": (
+        PHASE_C,
+        [{"keepalived-absent": "rke-cp01"}],
+        "rke-cp01: keepalived.service is not installed",
+        "Apply the keepalived role",
+    ),
+    "no holder": (PHASE_B, ["vip-nowhere"], "no control plane holds the VIP", "B.1, B.3, B.4"),
+    "no quorum": (PHASE_B, ["etcd-quorum-lost"], "rke-cp02 and rke-cp03: etcd is not", "no quorum"),
+    "certificate": (
+        ("C.2",),
+        [{"api-certificate-names": {"node": "rke-cp01", "names": ["127.0.0.1"]}}],
+        "certificate is not valid for 10.72.0.20",
+        "`tls-san` in the rke2-server role's variables",
+    ),
+    "agent": (PHASE_E, [{"agent-down": "rke-cp02"}], "agent is not Ready on rke-cp02", "E.5"),
+    "no Cilium": (PHASE_E, ["cilium-not-installed"], "Cilium is not installed", "playbook"),
+    "no operator": (
+        PHASE_E,
+        [{"cilium-scaled-to-zero": "cilium-operator"}],
+        "Cilium operator: no pod",
+        "scaled to 0",
+    ),
+    "worker": (PHASE_D, [{"node-unregistered": WORKER}], f"{WORKER} is not registered", "D.6"),
+}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("keys", "faults", "headline", "text"), SINGLE_FAULTS.values(), ids=SINGLE_FAULTS
+)
+def test_one_fault_has_one_card_that_is_headed_by_it(run_gates, keys, faults, headline, text):
+    cards = run_gates(keys, *faults)
+    assert_each_has_a_card(cards, headline)
+    assert text in get_text(cards[0])
+    assert not re.search("kubectl failed|cluster-cidr", get_text(cards[0]))
+
+
+def list_pair_cases():
+    """Return all pairs in a seeded order. The first few are quick tests."""
+    pairs = random.Random(SEED).sample(PAIRS, len(PAIRS))
+    return [
+        pytest.param(
+            pair,
+            id="+".join(next(iter(fault)) for _, fault, _ in pair),
+            marks=() if index < 3 else pytest.mark.thorough,
+        )
+        for index, pair in enumerate(pairs)
+    ]
+
+
+@pytest.mark.parametrize("pair", list_pair_cases())
+def test_two_independent_faults_both_have_a_card(run_gates, pair):
+    cards = run_gates(PHASE_C, *(fault for _, fault, _ in pair))
+    assert_each_has_a_card(cards, *(headline for _, _, headline in pair))
+
+
+def test_a_second_holder_is_not_hidden_although_both_holders_have_a_fault(run_gates):
+    stopped = [{"keepalived-stopped": name} for name in TWO_HOLDERS["vip-held-by"]]
+    cards = run_gates(PHASE_C[2:5], *stopped, TWO_HOLDERS)
+    assert_each_has_a_card(cards, "2 nodes hold the VIP", "rke-cp01 and rke-cp03: keepalived")
+
+
+def test_a_second_etcd_cluster_is_not_hidden_by_a_stopped_server(run_gates):
+    cards = run_gates(["C.1"], TWO_CLUSTERS, {"server-stopped": "rke-cp03"})
+    assert any("there are 2 etcd clusters" in card.headline for card in cards)
+
+
+def test_a_card_is_a_stop_only_if_a_gate_has_failed(run_gates):
+    (card,) = run_gates(["C.1"], {"server-stopped": "rke-cp02"})
+    assert card.status is CardStatus.UNKNOWN
+
+
+def test_the_card_quotes_the_journal_of_keepalived(run_gates):
+    line = '{"__REALTIME_TIMESTAMP":"1","MESSAGE":"(VI_1) interface eth9 doesn\'t exist"}\n'
+    journal = reply("rke-cp01", "journalctl -u keepalived", line)
+    (card,) = run_gates(["B.2"], {"keepalived-failed": "rke-cp01"}, changes=[journal])
+    assert "its journal: (VI_1) interface eth9 doesn't exist" in get_text(card)
+
+
+@pytest.mark.parametrize(
+    ("lines", "decisive"),
+    [
+        (["Starting Keepalived v2.2.8", "Unable to read x", "pid 7 exited: permanent error"], 1),
+        (["Unable to read x", "Starting Keepalived v2.2.8", "code=killed, status=9/KILL"], 2),
+        (["(keepalived.conf: Line 9) auth_pass hunter2", "pid 7 exited with permanent error"], 1),
+        (["Starting Keepalived v2.2.8", "Stopping", ""], 2),
+    ],
+)
+def test_the_decisive_line_of_keepalived_is_from_its_latest_start(lines, decisive):
+    assert find_keepalived_error(lines) == lines[decisive]
+
+
+@pytest.mark.parametrize(
+    ("node", "run", "card_count"),
+    [("rke-cp01", "1", 1), ("rke-cp02", "1", 2), ("rke-cp01", "2", 2)],
+)
+def test_a_gate_explains_another_only_on_the_same_node_and_in_the_same_run(node, run, card_count):
+    cause = serialize_findings(Finding("no ping is answered", where="rke-cp01"))
+    effect = Finding("the port is closed", where=node, symptom_of=[f"F1.ping {node}"])
+    records = [
+        create_record("F1.3300", serialize_findings(effect, has_links=True), run=run),
+        create_record("F1.ping", cause),
+    ]
+    cards = build_problem_cards(records, LogState())
+    assert len(cards) == card_count
+    assert cards[-1].headline == "rke-cp01: no ping is answered"
+
+
+def test_gates_name_only_causes_and_gates_that_exist():
+    names = {name.partition(" ")[0] for gate in GATES for name in gate.symptom_of}
+    assert names <= {*Cause, *(gate.id for gate in GATES)}
+
+
+def test_a_setting_is_corrected_in_the_role_and_not_on_the_host(shared_lab):
+    edit = Explanation("rke-cp03", fix=("set `cni` to `none` in /etc/rancher/rke2/config.yaml",))
+    first, step = refer_to_role(edit, shared_lab.cluster).fix
+    assert first.startswith("Do not edit the host by hand.")
+    assert step == "set `cni` to `none` in the variables of the rke2-server role"
+    start = Explanation("rke-cp03", fix=("Run `sudo systemctl start rke2-server`.",))
+    assert refer_to_role(start, shared_lab.cluster) == start

@@ -26,8 +26,8 @@ from rke2_acceptance.report.findings import (
     summarize_findings,
     unique_nonempty,
 )
-from rke2_acceptance.report.impact import describe_impact
 from rke2_acceptance.report.gate_problems import GateProblem, group_gate_failures
+from rke2_acceptance.report.impact import describe_impact
 from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:

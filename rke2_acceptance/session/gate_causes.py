@@ -145,7 +145,13 @@ class CauseFinder:
     def _create_context(self, client: Client) -> Context:
         """Return a context whose commands use each node's own paths."""
         cluster = self.run.cluster
-        return Context(cluster, PathLookupClient(cluster, client), "", datetime.now(UTC), {})
+        lookup = PathLookupClient(cluster, client)
+        is_open = self._has_open_restore()
+        return Context(cluster, lookup, "", datetime.now(UTC), {}, has_open_restore=is_open)
+
+    def _has_open_restore(self) -> bool:
+        """Return whether the log has a restore that has not ended."""
+        return bool(self.run.ledger.read().open_restore)
 
     def _record(
         self, attempt: GateAttempt, used: Sequence[Finding], causes: Causes
@@ -185,8 +191,13 @@ class CauseFinder:
             installed = tuple(node for node in cluster.nodes if node.name not in absent)
             nodes = [node for node in installed if node.name in ids]
             client = RefreshingClient(self.run.client)
-            for row in examine_nodes(replace(cluster, nodes=installed), client, nodes):
-                rows.append(msgspec.structs.replace(row, findings=(ids[row.node],)))
+            examined = examine_nodes(
+                replace(cluster, nodes=installed),
+                client,
+                nodes,
+                has_open_restore=self._has_open_restore(),
+            )
+            rows = [msgspec.structs.replace(row, findings=(ids[row.node],)) for row in examined]
         if pods := [root for root in roots if root.code in _POD_CAUSES]:
             rows += self.examine_objects(pods)
         for root in roots:

@@ -43,15 +43,18 @@ FAULTS = (
     ("keepalived", {"keepalived-failed": "rke-cp03"}, "rke-cp03: keepalived.service is not run"),
     ("vip", TWO_HOLDERS, "2 nodes hold the VIP"),
     ("node", {"node-unregistered": "rke-cp03"}, "rke-cp03 is not registered"),
-    ("pod", {"platform-pod-on-cp": "rke-cp01"}, "runs on rke-cp01"),
+    ("pod", {"platform-pod-on-cp": "rke-cp01"}, "is on rke-cp01"),
 )
 PAIRS = [pair for pair in combinations(FAULTS, 2) if pair[0][0] != pair[1][0]]
-SEED = 70
+SEED = 7
+NO_WAITING = dict.fromkeys(
+    ("vip_settle", "vip_holds", "cilium_status", "worker_registered", "nodes_ready"), 0.0
+)
 
 
 @pytest.fixture(scope="module")
 def shared_lab(tmp_path_factory):
-    with serve_roll(tmp_path_factory.mktemp("lab")) as lab:
+    with serve_roll(tmp_path_factory.mktemp("lab"), **NO_WAITING) as lab:
         lab.client.forget = lab.client.clear_cache
         yield lab
 
@@ -62,12 +65,15 @@ def run_gates(shared_lab, tmp_path):
 
     def run(keys, *faults, changes=()):
         shared_lab.reset()
+        command_log = shared_lab.lab.world.log
         shared_lab.apply({"faults": list(faults)}, *changes)
+        # A fault that takes RKE2 off a server builds the lab's state anew, without this log.
+        shared_lab.lab.world.log = command_log
         state = SimpleNamespace(
             cluster=shared_lab.cluster,
             client=shared_lab.client,
             graph=select_procedure().expand(NODES),
-            ledger=SimpleNamespace(folder=tmp_path, run="1"),
+            ledger=SimpleNamespace(folder=tmp_path, run="1", read=LogState),
         )
         examiner = Examiner(state, clock=lambda: 0.0)
         records = [run_and_examine(examiner, key) for key in keys]
@@ -90,10 +96,10 @@ def run_and_examine(examiner, key):
     examiner.explain_failure(attempt, error)
     assert str(error) == outcome.text
     found = serialize_findings(str(error), cluster, has_links=True)
-    return create_record(gate_id, found, outcome.verdict, node or None, attempt.facts)
+    return create_record(gate_id, found, outcome.verdict, node=node or None, facts=attempt.facts)
 
 
-def create_record(gate_id, found, verdict="FAIL", node=None, facts=None, run="1"):
+def create_record(gate_id, found, verdict="FAIL", *, node=None, facts=None, run="1"):
     return GateRecord(
         gate=gate_id,
         node=node,

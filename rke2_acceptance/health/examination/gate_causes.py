@@ -26,7 +26,6 @@ from rke2_acceptance.queries.host.tcp import TcpResult
 from rke2_acceptance.queries.host.units import Unit, Units, format_unit_hint
 from rke2_acceptance.queries.known_causes import Log
 from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
-from rke2_acceptance.queries.kube.pods import PodList
 from rke2_acceptance.queries.kube.workloads import DaemonSets
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.requests import HostCommand
@@ -37,6 +36,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.context import Context
+    from rke2_acceptance.queries.kube.pods import PodList
     from rke2_acceptance.queries.query import Query
 
 _MAX_TEXT_LENGTH: Final = 300
@@ -431,7 +431,7 @@ def _add_agent_cause(causes: Causes, node: Node, agents: PodList) -> None:
 def _add_component_causes(
     causes: Causes, cause: Cause, component: pods.Component, pod_list: PodList
 ) -> None:
-    """Add a fault for each pod of a Deployment that is not Ready, or one if it has no pod."""
+    """Add a fault for each pod of a Deployment that is not Ready, or for its lack of pods."""
     names = [cause, Cause.NO_FLOWS] if cause is Cause.HUBBLE_RELAY else [cause]
     for finding in map(Finding, pods.check_component_running(pod_list, component, min_pods=1)):
         deeper = [Cause.RKE2_DOWN.on(finding.where)]

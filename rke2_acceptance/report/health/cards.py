@@ -26,6 +26,7 @@ from rke2_acceptance.report.problems import Problem, group_by_cause
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from rke2_acceptance.applylog.explanations import Explanation
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.log_state import LogState
 

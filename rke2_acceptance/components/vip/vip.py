@@ -35,13 +35,8 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
 
-_CHECK_VRRP = (
-    "if keepalived runs on each holder, they do not hear each other: compare their router IDs and "
-    "peers, and allow IP protocol 112"
-)
-_VIP_SHOULD_HAVE_MOVED = (
-    "keepalived should have given it up: look at its check script, whose weight must be 0"
-)
+_CHECK_VRRP = "if it runs on each holder, check VRRP: router ID, peers, IP protocol 112"
+_CHECK_SCRIPT = "it should have given the VIP up: look at its check script, whose weight must be 0"
 
 
 class _Address(JsonModel, frozen=True):
@@ -190,9 +185,9 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
             f"{holder_message} while its own API is not ready",
             format_unit_hint(holder, "keepalived"),
         )
-        details = [reason, _VIP_SHOULD_HAVE_MOVED]
+        hint = Diagnose(f"{hint}\n{_CHECK_SCRIPT}")
         cause = f"{holder} keeps the VIP"
-        findings.append(Finding(observed, where=holder, details=details, hint=hint, cause=cause))
+        findings.append(Finding(observed, where=holder, details=[reason], hint=hint, cause=cause))
     higher_priority = [name for name in unready if priority[name] > priority[holder]]
     if best in higher_priority:
         details = [

@@ -193,7 +193,7 @@ def test_finding_for_two_holders_has_all_its_fields(world):
         "rke-cp02  10.72.0.20/23 on eth0   must not be here",
     )
     assert (
-        finding.hint
+        finding.hint.splitlines()[0]
         == "on rke-cp02: systemctl status keepalived; sudo journalctl -u keepalived -n 50"
     )
 

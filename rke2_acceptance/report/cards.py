@@ -170,12 +170,12 @@ def build_problem_cards(records: Sequence[GateRecord], log: LogState) -> list[Ca
     blocked = [record for record in remaining if record.verdict is Verdict.BLOCKED]
     if blocked and not cards:
         cards.append(_build_blocked_card(blocked, log))
-    target = advice.get_last_target_options(log)
+    target = advice.get_last_target_options(log, with_faults=True)
     for card in cards:
         if frozen and card.status is not CardStatus.FROZEN:
             # The usual advice for a gate is dangerous while a restore is frozen.
             card.rows, card.follow_up = {"observed": card.rows.get("observed", [])}, {}
-        for label in card.rows.keys() & HINT_LABELS:
+        for label in card.rows:
             card.rows[label] = [add_target_options(row, target) for row in card.rows[label]]
         card.rows, card.follow_up = _drop_empty_rows(card.rows), _drop_empty_rows(card.follow_up)
     return sorted(

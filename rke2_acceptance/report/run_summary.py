@@ -15,7 +15,7 @@ from rke2_acceptance.applylog.state.history import LoggedRun
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.inventory.access import API_ONLY, Access
-from rke2_acceptance.inventory.health_checks import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.messages.text import format_count, format_duration, format_times
 from rke2_acceptance.procedure.run_kinds import find_run_kind, load_function
 from rke2_acceptance.queries.finding_codes import FindingCode
@@ -31,6 +31,7 @@ from rke2_acceptance.report.cards import (
 )
 from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.report.health.cards import build_health_cards, has_health_cards
+from rke2_acceptance.report.health.values import get_status
 from rke2_acceptance.report.left_out import explain_left_out_check, format_unchecked
 
 if TYPE_CHECKING:
@@ -96,10 +97,29 @@ def _format_record_date(record: GateRecord, log: LogState) -> str:
     return f"{record.started:%Y-%m-%d %H:%M}Z{', before the restore' if restored else ''}"
 
 
-def format_verdict_counts(verdicts: Iterable[Verdict]) -> str:
-    """Return how often each verdict occurs, worst first, such as `1 FAIL, 7 PASS`."""
+def format_verdict_counts(verdicts: Iterable[str]) -> str:
+    """Return how often each verdict occurs, worst first, such as `1 FAIL, 7 PASS, 2 NOT DUE`."""
     counts = Counter(verdicts)
-    return ", ".join(f"{counts[verdict]} {verdict}" for verdict in VERDICT_ORDER if counts[verdict])
+    order = (*VERDICT_ORDER, CardStatus.WARN, NOT_DUE)
+    return ", ".join(f"{counts[verdict]} {verdict}" for verdict in order if counts[verdict])
+
+
+def _list_results(records: Sequence[GateRecord], run: LoggedRun) -> tuple[list[str], list[str]]:
+    """Return one result for each selected gate, and the ids of the gates that the run has added.
+
+    The results have the names that the rows have, so a health check with a warning is WARN.
+    """
+    selected = _list_gate_ids(map(str, as_list(run.start and run.start.fields.get("gates"))))
+    results: list[str] = []
+    added_ids = []
+    for record in list_worst_records(records):
+        if selected and record.gate not in selected and gates.is_built_in(record.gate):
+            added_ids.append(record.gate)
+        elif find_check(record.gate) and get_status(record) == CardStatus.WARN:
+            results.append(CardStatus.WARN.value)
+        else:
+            results.append(record.verdict)
+    return [*results, *(NOT_DUE for _ in _list_gate_ids(run.not_due))], added_ids
 
 
 def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
@@ -210,9 +230,8 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     graph = log.build_graph()
     selection, noun = describe_selection(graph.exclude_repeated_gates(verdicts) or skipped)
     statuses, is_health = list_gate_statuses(log), selection == _HEALTH_SELECTION
-    gate_verdicts = [
-        record.verdict for record in list_worst_records(records) if record.key in verdicts
-    ]
+    gate_verdicts, added_ids = _list_results(records, run)
+    noun = "gate" if run.not_due or (skipped and noun != "check") else noun
     card = Card(
         CardStatus.ALL_PASSED,
         "",
@@ -239,10 +258,10 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
         card.gate_names = format_gate_names(record for record in records if record.key in verdicts)
     if all(map(is_left_out, records)):
         card.status = CardStatus.INCOMPLETE
-    if warning_count := sum(len(as_list(record.facts.get("remarks"))) for record in records):
+    warning_count = sum(len(as_list(record.facts.get("remarks"))) for record in records)
+    if warning_count and CardStatus.WARN not in gate_verdicts:
         card.headline += f" {format_count(warning_count, 'warning')}."
-    if run.not_due:
-        card.headline += f" Not due: {', '.join(_list_gate_ids(run.not_due))}."
+    card.headline += f" Checked again: {', '.join(added_ids)}." if added_ids else ""
     if phases and run.end and run.end.fields.get("status"):
         # The cause is `--fail-on=warning` or an error that only pytest reports.
         card.status = CardStatus.WARN if warning_count else CardStatus.INCOMPLETE
@@ -280,10 +299,12 @@ def list_worst_records(records: Iterable[GateRecord]) -> list[GateRecord]:
 
 
 def _format_pass_summary(
-    records: Sequence[GateRecord], verdicts: Sequence[Verdict], noun: str, started: datetime
+    records: Sequence[GateRecord], verdicts: Sequence[str], noun: str, started: datetime
 ) -> str:
     """Return a sentence such as `7 of 8 gates PASS in 3 s, 1 ATTESTED.`."""
-    others = format_verdict_counts(verdict for verdict in verdicts if verdict is not Verdict.PASS)
+    # The card of a run with unauthorized drills begins with their names and their number.
+    named = (Verdict.PASS, Verdict.UNAUTHORIZED)
+    others = format_verdict_counts(verdict for verdict in verdicts if verdict not in named)
     # `watch` spends most of its time between gates, so the sum of their times would be too small.
     ends = ((record.started - started).total_seconds() + record.seconds for record in records)
     seconds = max(1, round(max(ends)))

@@ -49,7 +49,7 @@ def follow_scenario(reports, arguments, ended):
 
 def _run_and_compare(command, reports, scenarios):
     """Run the command, and assert that `status` does not just advise the same command again."""
-    ended = suite(*command.arguments, *scenarios)
+    ended = suite(*dict.fromkeys([*command.arguments, *scenarios]))
     assert ended.status in {0, 1}, ended.screen
     assert "Traceback" not in ended.screen
     if command.gates:

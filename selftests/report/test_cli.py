@@ -75,6 +75,38 @@ def test_the_next_command_follows_the_runbook(ledger, decide):
     assert next_command(ledger) == "pytest --gate=B.3 --lab"
 
 
+def test_a_phase_with_a_deferred_gate_is_not_listed_as_done():
+    story = LogBuilder()
+    story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
+    for gate in gates.list_phase_gates(gates.Phase.ZERO):
+        verdict = "DEFERRED" if gate.id == "0.8" else get_passing_verdict(gate)
+        story.decide(gate.id, verdict, identity=None)
+    due, later = _format_phase_progress(story.log, list_gate_statuses(story.log))
+    assert due.startswith("due   phase B")
+    assert later.endswith("G, 0 (0.8 DEFERRED)")
+
+
+@pytest.mark.parametrize(
+    ("verdict", "is_kept"), [(Verdict.PASS, True), (Verdict.BLOCKED, True), (Verdict.FAIL, False)]
+)
+def test_advice_keeps_the_scenarios_unless_leaving_them_out_is_the_repair(
+    ledger, decide, verdict, is_kept
+):
+    start(ledger, "pytest --lab --scenario=a --scenario b -m gate_b")
+    decide("B.3", verdict)
+    log = LogState.from_lines(list(ledger.lines()))
+    options = ["--lab", "--scenario=a", "--scenario=b"]
+    assert advice.get_last_target_options(log) == (options if is_kept else ["--lab"])
+    assert advice.get_last_target_options(log, with_faults=True) == options
+
+
+@pytest.mark.parametrize("command", ["rke2-acceptance status", "rke2-acceptance log status"])
+def test_status_in_a_hint_gets_only_the_options_that_it_accepts(command, monkeypatch):
+    monkeypatch.setattr(advice.COMMAND, "log", "rke2-acceptance log")
+    target = ["--lab", "--lab-nodes=5", "--reports=logs", "--scenario=a"]
+    assert advice.add_target_options(command, target) == f"{command} --lab --reports=logs"
+
+
 def test_a_deferred_gate_is_proposed_only_after_the_restore_test():
     story = LogBuilder()
     story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
@@ -179,7 +211,9 @@ def test_status_prints_a_row_per_gate(ledger, decide, capsys):
     assert rows[3].split()[:2] == ["0.1", "-"]
     assert ["B.1", "PASS"] in [row.split()[:2] for row in rows]
     assert sum(row.startswith("C.3[") for row in rows) == 3
-    assert rows[-1] == f"next: pytest -m gate_0 {ATTEST_OPTIONS} --lab"
+    # The logged command has no --reports, as if the log had been moved here since.
+    target = f"--lab --reports={ledger.folder.parent}"
+    assert rows[-1] == f"next: pytest -m gate_0 {ATTEST_OPTIONS} {target}"
 
 
 def append_record(ledger, record):

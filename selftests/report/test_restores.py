@@ -362,6 +362,11 @@ def test_all_advice_keeps_the_scenario_until_a_rehearsed_restore_has_ended(healt
     assert make_command_formatter(story.log)("-m", "health") == f"pytest -m health {options}"
 
     story.add(LineKind.STEP, step="the restore has ended", open_restore="")
+    assert make_command_formatter(story.log)("-m", "health") == f"pytest -m health {health_options}"
+
+
+def test_advice_drops_the_scenario_of_the_step_that_ended_a_rehearsed_restore():
+    story = start_rehearsed_step("--lab --scenario=lost.yaml")
     assert make_command_formatter(story.log)("-m", "health") == "pytest -m health --lab"
 
 

@@ -6,6 +6,7 @@ from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.gates import Phase, get_gate, list_phase_gates, select_procedure
+from selftests.advice.commands import status
 from selftests.passed import NODES, RUN, pass_all_before, write
 from selftests.session.suite import log_lines, verdicts
 from selftests.session.test_what_counts import run
@@ -46,7 +47,8 @@ def test_phase_c_repeats_the_gates_once_and_is_still_reported_as_phase_c(reports
     result = run(reports, "-m", "gate_c and not drill")
     assert result.status == 0, result.text
     assert gates_run(reports)[-3:] == ["C.8", "B.7", "B.8"]
-    assert "PHASE C: 8 of 8 read-only gates PASS" in result.text
+    assert "PHASE C: 6 of 6 read-only gates PASS" in result.text
+    assert "Checked again: B.7, B.8." in result.text
     assert run(reports, "-m", "gate_c and not drill").status == 0
     assert "B.7" not in gates_run(reports)
 
@@ -54,6 +56,10 @@ def test_phase_c_repeats_the_gates_once_and_is_still_reported_as_phase_c(reports
 def test_phase_d2_fails_if_a_pod_on_a_new_worker_has_no_endpoint(tmp_path):
     assert run(pass_all_before(tmp_path, Phase.E), "-m", "gate_e").status == 0
     write(Ledger.open(tmp_path, "lab", run=RUN), list_phase_gates(Phase.D))
+    # Phase E has passed, and E.6 needs no run of its own, because phase D2 repeats it.
+    progress = status(tmp_path)
+    assert "due   phase D2: " in progress
+    assert "next: pytest -m gate_d2 " in progress
     endpoints = {"kind": "CiliumEndpoint", "namespace": "kube-system", "delete": True}
     endpoints["labels"] = {"k8s-app": "hubble-relay"}
     result = run(tmp_path, "-m", "gate_d2 and not creates", objects=[endpoints])

@@ -39,10 +39,10 @@ def test_a_title_has_sixty_characters_at_most():
 @pytest.mark.thorough
 def test_a_passed_phase_lists_the_drills_that_are_due(tmp_path):
     lines = run(tmp_path, None, "-m", "gate_c").screen.splitlines()
-    assert lines[0] == "lab (rehearsal) | phase C, 6 read-only gates | operator ops"
+    assert lines[0] == "lab (rehearsal) | phase C, 8 gates | operator ops"
     assert lines[4] == "  PASS  C.3  keepalived runs on 3 of 3, VIP on rke-cp01 only"
     assert re.fullmatch(
-        r"UNAUTHORIZED  C.5, C.6  2 drills are still due before F6. 6 of 6 .* PASS in \d+ s.",
+        r"UNAUTHORIZED  C.5, C.6  2 drills are still due before F6. 6 of 8 gates PASS in \d+ s.",
         lines[-4],
     )
     assert lines[-3].endswith("(C.5); stops one server (C.6)")

@@ -214,6 +214,7 @@ class LogState:
         self.restores = RestoreHistory()
         self.open_restore = ""  # the id of the gated restore that has not ended
         self.written_inventory: Path | None = None  # what `init` wrote; only `status` sets it
+        self.reports_options: list[str] | None = None  # how `status` has found this log
         self._cluster: LoggedCluster | None = None
         self._declared = "{}"  # the latest declarations, as JSON so that a checkpoint can hold them
 

@@ -35,16 +35,18 @@ class OutageCoverage:
 
     def list_warnings(self) -> list[str]:
         """Return a warning that names the other registered nodes that were not Ready."""
-        not_ready = sorted(self.registered.names - {self.target.name, *self.ready_nodes})
-        if not not_ready or self._is_before_cni():
+        if not (not_ready := self._list_not_ready()):
             return []
         names = format_first_names(not_ready, MAX_NAMED_NODES)
         verb = "was" if len(not_ready) == 1 else "were"
         return [f"{names} {verb} not Ready before the drill, and {verb} not tested"]
 
-    def _is_before_cni(self) -> bool:
-        """Return whether this is the runbook's bring-up, in which no node can be Ready yet."""
-        return self.cluster.has(Part.RUNBOOK_SITE) and not self.ready_nodes
+    def _list_not_ready(self) -> list[str]:
+        """Return the other registered nodes that were not Ready, although they should have been."""
+        if self.cluster.has(Part.RUNBOOK_SITE) and not self.ready_nodes:
+            # The runbook installs the CNI later, and until then no node can be Ready.
+            return []
+        return sorted(self.registered.names - {self.target.name, *self.ready_nodes})
 
     def list_not_exercised(self, *, has_vip_moved: bool) -> list[str]:
         """Return a phrase for each thing that a pass of the drill says nothing about."""
@@ -58,8 +60,7 @@ class OutageCoverage:
             phrases.append(f"the loss of the first server ({cluster.first_control_plane.name})")
         if has_floating_vip(cluster) and not has_vip_moved:
             phrases.append("a move of the VIP")
-        all_names = self.registered.names | {node.name for node in cluster.nodes}
-        if untested := sorted(all_names - {self.target.name, *self.ready_nodes}):
+        if untested := self._list_not_ready():
             names = format_first_names(untested, MAX_NAMED_NODES)
             phrases.append(f"the nodes that were not Ready ({names})")
         return phrases

@@ -51,7 +51,9 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
     findings = [finding for record in by_check.values() for finding in get_findings(record)]
     modes = {False, *(record.is_api_only for record in by_check.values())}
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
-    targets = {mode: advice.get_last_target_options(log, api_only=mode) for mode in modes}
+    targets = {
+        mode: advice.get_last_target_options(log, api_only=mode, with_faults=True) for mode in modes
+    }
     explanations = get_explanations(by_check.values())
     problems = group_by_cause(findings, explanations)
     cards = []

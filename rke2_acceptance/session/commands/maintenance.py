@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -20,6 +21,7 @@ from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.drills.notes import summarize_finding
 from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, format_findings, split_into_findings
+from rke2_acceptance.report.advice import add_target_options, parse_target_options
 from rke2_acceptance.session import target
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running
@@ -79,8 +81,9 @@ def run_maintenance_command(config: pytest.Config) -> bool:
             ]
         lines += [f"{undo.key} remains unresolved" for undo in open_undos]
         lines += ["repair that first, then run this command again"] if open_undos else []
+        options = parse_target_options(shlex.join(config.invocation_params.args))
         config.pluginmanager.getplugin("terminalreporter").write_line(
-            "\n".join(map(sanitize_output_line, lines))
+            "\n".join(sanitize_output_line(add_target_options(line, options)) for line in lines)
         )
     return resolved
 

@@ -185,12 +185,10 @@ class Screen:
     def _describe_selection(self) -> tuple[str, str]:
         """Return what is selected, and who runs or authorizes it."""
         run, runnable = self._run, self._runnable_gates
-        selection, noun = describe_selection(runnable or self._expected_counts)
+        selection, noun = describe_selection(self._expected_counts)
         drills = [gate for gate in runnable.values() if gate.needs_authorization]
-        count = len({gate.id for gate in runnable.values()})
-        if self._config.option.adopt or not runnable:
-            count = len(self._expected_counts)
-        noun = "drill" if drills and all(gate.drill for gate in runnable.values()) else noun
+        count = len(self._expected_counts)
+        noun = "drill" if drills and all(gate.drill for gate, _, _ in run.selected) else noun
         selection, responsible = (
             f"{selection}, {format_count(count, noun)}",
             f"operator {run.operator}",
@@ -409,7 +407,8 @@ class Screen:
         if self._verbose:
             gate_ids = {gate.id for gate, _, _ in run.selected}
             selected = format_count(len(gate_ids), describe_selection(gate_ids)[1])
-            verdicts = [record.verdict for record in list_worst_records(run.records)]
+            verdicts: list[str] = [record.verdict for record in list_worst_records(run.records)]
+            verdicts += (NOT_DUE for _ in {key.partition("[")[0] for key in run.not_due})
             yield f"{selected} selected: {format_verdict_counts(verdicts)}"
             for last in summary.log.lines[-1:]:
                 yield f"log: {run.ledger.path} (line {last.seq}, {last.hash[:16]}…)"

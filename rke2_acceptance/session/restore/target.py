@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.discovery.draft import Draft, build_draft
-from rke2_acceptance.report.advice import parse_scenario_options, parse_target_options
+from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.restore.attempt import Workspace
 from rke2_acceptance.restore.commands import CommandFormatter
 from rke2_acceptance.restore.sources import list_numbered_paths
@@ -64,7 +64,7 @@ def write_inventory(text: str, workspace: Workspace) -> Path:
 def list_target_options(config: pytest.Config, inventory: Path | None) -> list[str]:
     """Return the options that name this cluster, with any inventory in place of `--ssh`."""
     command = shlex.join(config.invocation_params.args)
-    options = [*parse_target_options(command), *parse_scenario_options(command)]
+    options = parse_target_options(command)
     if config.option.sudo_password_file and not can_be_read_again(config.option.sudo_password_file):
         options = [word for word in options if not word.startswith("--sudo-password-file")]
         options.append("--ask-sudo-password")

@@ -12,6 +12,7 @@ import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health.history import HealthHistory
+from rke2_acceptance.applylog.health.results import is_left_out
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
@@ -74,6 +75,8 @@ class RollScreen(Screen):
             default=0,
         )
         self._row_buffer = RowBuffer(run.live, len(ROLL.list_gates()), has_restore=False)
+        # `next` runs for every node, and its answer is one name. `-v` shows all of its gates.
+        self._is_brief = self._request.action == "next" and self._verbose == 0
 
     def _describe_selection(self) -> tuple[str, str]:
         """Return the command with its subject, and who is responsible for it."""
@@ -93,9 +96,21 @@ class RollScreen(Screen):
 
     def print_left_out(self, reasons: Mapping[str, str]) -> None:
         """Print the gates that do not apply, with one line for each reason."""
+        if self._is_brief and reasons:
+            self._write(layout.wrap_text(_LEFT_OUT_LABEL, f"{', '.join(reasons)} (see -v)"))
+            return
         for reason in dict.fromkeys(reasons.values()) if self._verbose >= 0 else ():
             names = ", ".join(gate_id for gate_id in reasons if reasons[gate_id] == reason)
             self._write(layout.wrap_text(_LEFT_OUT_LABEL, f"{names}: {reason}"))
+
+    def _add_gate_row(self, records: Sequence[GateRecord]) -> None:
+        """Add the gate's row, unless the screen is brief and the gate has simply passed."""
+        has_news = any(
+            record.verdict is not Verdict.PASS or record.facts.get("remarks") or is_left_out(record)
+            for record in records
+        )
+        if has_news or not self._is_brief:
+            super()._add_gate_row(records)
 
     def _describe_satisfied_gate(self, record: GateRecord, nodes: str) -> str:
         """Return the gate's title without a number of nodes, because a step has only one node."""

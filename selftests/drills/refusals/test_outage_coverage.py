@@ -110,11 +110,12 @@ def test_a_node_that_was_not_ready_is_named_in_a_warning():
     assert hosts.facts["remarks"] == [f"{AGENT} was not Ready before the drill, and was not tested"]
 
 
-def test_before_the_runbook_installs_a_cni_the_nodes_are_named_without_a_warning():
+def test_before_the_runbook_installs_a_cni_no_node_is_expected_to_be_ready():
     hosts = build_hosts(runbook_cluster())
     run(ControlPlaneOutage(hosts.build_context()))
     assert "remarks" not in hosts.facts
-    assert f"the nodes that were not Ready ({CP01}, {CP03}, " in hosts.notes[-1]
+    assert "did not exercise the loss of the first server" in hosts.notes[-1]
+    assert "Ready" not in hosts.notes[-1]
 
 
 @pytest.mark.parametrize(

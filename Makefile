@@ -74,6 +74,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'old servers that boot during a restore' $(python) -m machines acceptance --fault restore-late-boot
 	@.ci/step 'the data of a survivor' $(python) -m machines acceptance --fault keep-data
 	@.ci/step 'the data of a survivor whose etcd was killed' $(python) -m machines acceptance --fault keep-data-killed
+	@.ci/step 'new servers, and an overwritten restore' $(python) -m machines acceptance --fault restore-new-servers --fault restore-overwrite
 	@.ci/step 'the rollback of an upgrade' $(python) -m machines acceptance --fault rollback
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 

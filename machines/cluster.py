@@ -83,7 +83,9 @@ def wait_for_vip_holder(machine: Machine) -> None:
 def list_vip_holders() -> list[Machine]:
     """Return the control planes that have the VIP on any interface."""
     holders = []
-    for machine in topology.CONTROL_PLANES:
+    for machine in (*topology.CONTROL_PLANES, topology.SPARE_SERVER):
+        if not Container(machine).is_running:
+            continue
         listing = Container(machine).run(["ip", "-j", "-4", "addr", "show"])
         addresses = [
             address.get("local")

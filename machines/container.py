@@ -129,7 +129,7 @@ class Container:
         """Return the shell script that boots this machine with systemd-nspawn."""
         machine, directory = self.machine, shlex.quote(str(self.folder))
         groups = cgroups.get_cgroup_paths(machine.name)
-        has_kubelet = layers.has_real_pods and machine in topology.NODES
+        has_kubelet = layers.has_real_pods and machine in (*topology.NODES, topology.SPARE_SERVER)
         groups += cgroups.create_resource_cgroups(machine.name, for_kubelet=has_kubelet)
         options = self._prepare_for_real_pods() if has_kubelet else []
         join_cgroups = "\n".join(f"echo $$ > {group}/cgroup.procs" for group in groups)

@@ -7,7 +7,7 @@ import re
 import sys
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
@@ -58,13 +58,22 @@ def take_snapshots() -> None:
         copy.write_bytes((server.root / newest.lstrip("/")).read_bytes())
 
 
+def build_settings() -> dict[str, Any]:
+    """Return the waivers and limits with which health tolerates a busy host."""
+    expiry = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
+    waiver = {"object": "*", "until": expiry, "who": "Machines Lab"}
+    return {
+        "health": {"accept": [{"check": code, **waiver} for code in WAIVED_FINDINGS]},
+        "limits": dict(_LIMIT_OVERRIDES),
+    }
+
+
 def write_health_inventory(limits: Mapping[str, float] | None = None) -> Path:
     """Write a copy of the lab's inventory that tolerates a busy host, and return its path."""
     inventory = yaml.safe_load(lab.get_inventory_path().read_text())
-    expiry = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
-    waiver = {"object": "*", "until": expiry, "who": "Machines Lab"}
-    inventory["health"] = {"accept": [{"check": code, **waiver} for code in WAIVED_FINDINGS]}
-    inventory["limits"] |= {**_LIMIT_OVERRIDES, **(limits or {})}
+    settings = build_settings()
+    inventory["health"] = settings["health"]
+    inventory["limits"] |= {**settings["limits"], **(limits or {})}
     path = lab.get_inventory_path().with_name("inventory-health.yaml")
     dirs.write_private_file(path, yaml.safe_dump(inventory))
     return path

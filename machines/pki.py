@@ -162,7 +162,10 @@ class ClusterPki:
             "server/tls/request-header-ca": self.request_header_ca.pair,
             "server/tls/serving-kube-apiserver": self.server_ca.issue(
                 "kube-apiserver",
-                addresses=[*topology.TLS_SAN, loopback, topology.API_SERVICE_IP],
+                addresses=[
+                    *dict.fromkeys([*topology.TLS_SAN, *node_addresses]),
+                    topology.API_SERVICE_IP,
+                ],
                 dns=_API_DNS_NAMES,
             ),
             "server/tls/client-kube-apiserver": self.client_ca.issue(

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Final
 from machines import topology
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from machines.pki import CertificatePair
     from machines.topology import Machine
 
@@ -25,9 +27,14 @@ _CHARTS_NOT_IN_POD_LAB: Final = (
 )
 
 
-def render_keepalived_conf(machine: Machine, *, real_pods: bool = False) -> str:
+def render_keepalived_conf(
+    machine: Machine,
+    servers: Sequence[Machine] = topology.CONTROL_PLANES,
+    *,
+    real_pods: bool = False,
+) -> str:
     """Return keepalived.conf for a control plane (runbook, phase B, "Keepalived design facts")."""
-    others = [peer for peer in topology.CONTROL_PLANES if peer != machine]
+    others = [peer for peer in servers if peer != machine]
     peers = "\n".join(f"        {peer.address}" for peer in others)
     first = machine == topology.CONTROL_PLANES[0]
     # Starting pods keeps the host so busy that the runbook's check would time out.

@@ -32,6 +32,8 @@ class Stage(StrEnum):
         RESTORE_TAKEOVER: On real pods, a restore on difficult hosts, which a colleague takes over.
         RESTORE_REPLACE: On real pods, an abandoned restore, and a reboot during a reset.
         RESTORE_LATE_BOOT: On real pods, two servers that boot with their old data during a restore.
+        RESTORE_NEW_SERVERS: On real pods, lost servers that run before the reset, and are replaced.
+        RESTORE_OVERWRITE: On real pods, old servers that overwrite the restored data.
         KEEP_DATA: On real pods, `restore before --keep-data` after two servers have lost power.
         KEEP_DATA_KILLED: The same as KEEP_DATA, but the survivor's etcd is killed too.
         ROLLBACK: On real pods, the rollback of an upgrade from staged artifacts.
@@ -66,6 +68,8 @@ class Stage(StrEnum):
     RESTORE_TAKEOVER = "restore-takeover"
     RESTORE_REPLACE = "restore-replace"
     RESTORE_LATE_BOOT = "restore-late-boot"
+    RESTORE_NEW_SERVERS = "restore-new-servers"
+    RESTORE_OVERWRITE = "restore-overwrite"
     KEEP_DATA = "keep-data"
     KEEP_DATA_KILLED = "keep-data-killed"
     ROLLBACK = "rollback"

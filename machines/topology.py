@@ -111,6 +111,8 @@ CONTROL_PLANES: Final = (
     Machine("rke-cp02", MachineRole.CONTROL_PLANE, IPv4Address("10.72.0.22"), 100),
     Machine("rke-cp03", MachineRole.CONTROL_PLANE, IPv4Address("10.72.0.23"), 50),
 )
+SPARE_SERVER: Final = Machine("rke-cp04", MachineRole.CONTROL_PLANE, IPv4Address("10.72.0.24"), 50)
+"""A server that exists only once it has replaced the third one after a restore."""
 WORKERS: Final = (
     Machine("rke-platform01", MachineRole.WORKER, IPv4Address("10.72.0.41")),
     Machine("rke-platform02", MachineRole.WORKER, IPv4Address("10.72.0.42")),
@@ -154,7 +156,7 @@ def get_machine(name: str) -> Machine:
     Raises:
         LabError: No machine, or more than one, has this suffix.
     """
-    machines = (*MACHINES, MONITOR)
+    machines = (*MACHINES, MONITOR, SPARE_SERVER)
     matches = [machine for machine in machines if machine.name.endswith(name)] if name else []
     if len(matches) == 1:
         return matches[0]

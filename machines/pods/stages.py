@@ -22,7 +22,16 @@ from machines.pods import (
     upgrade,
 )
 from machines.pods.expected_cards import EXPECTED_CARDS
-from machines.pods.restore import keep_data, late_boot, lost_quorum, replace, rollback, takeover
+from machines.pods.restore import (
+    keep_data,
+    late_boot,
+    lost_quorum,
+    new_servers,
+    overwrite,
+    replace,
+    rollback,
+    takeover,
+)
 from machines.stages import Stage
 
 if TYPE_CHECKING:
@@ -63,6 +72,9 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.RESTORE_TAKEOVER: takeover.verify_takeover,
     Stage.ROLLBACK: rollback.verify_rollback,
     Stage.RESTORE_REPLACE: replace.verify_replace,
+    # No other stage can follow these two, because the first one renames a server.
+    Stage.RESTORE_NEW_SERVERS: new_servers.verify_new_servers,
+    Stage.RESTORE_OVERWRITE: overwrite.verify_overwrite,
 }
 POD_SELECTIONS: Final = frozenset({*POD_STAGES, *EXPECTED_CARDS})
 """The values of `--fault` that need real pods."""

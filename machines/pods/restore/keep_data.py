@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -10,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 from machines import cluster
 from machines.console import print_line
 from machines.pods.restore import power_cut, workload
-from machines.pods.restore.operator import AUTHORIZE_OPTION, create_operator
+from machines.pods.restore.operator import create_operator
 from machines.pods.restore.power_cut import SURVIVOR
 from machines.steps import run_until_failure
-from machines.suite import UnexpectedResultError, require_texts
+from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,8 +21,6 @@ if TYPE_CHECKING:
     from machines.pods.restore.operator import Operator
     from machines.steps import Step
 
-# Kubernetes itself deletes pods, Events and Leases during an outage, so they are not compared.
-_KINDS: Final = "nodes,namespaces,deployments,daemonsets,services,secrets,configmaps"
 _LATE_WRITES: Final = 20
 
 
@@ -52,10 +49,8 @@ def verify_keep_data(directory: Path, step: Step, *, kills_etcd: bool) -> None:
 def _cut_power(*, kills_etcd: bool) -> dict[str, str]:
     """Write objects that no snapshot has, cut the power, and return what the survivor served."""
     (etcd,) = workload.list_containers(SURVIVOR.machine, "kube-system", "etcd")
-    config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "late-"}}
-    manifests = json.dumps(config_map) * _LATE_WRITES
-    cluster.kubectl(workload.NAMESPACE_OPTION, "create", "--filename=-", stdin=manifests)
-    served = _list_objects()
+    power_cut.write_config_maps(power_cut.FIRST_SERVER, "late-", _LATE_WRITES)
+    served = power_cut.list_served_objects(SURVIVOR)
     time.sleep(1)
     power_cut.power_off_two_servers()
     if kills_etcd:
@@ -70,22 +65,13 @@ def _keep_data(served: dict[str, str], operator: Operator, *, kills_etcd: bool) 
     """Record the objects in `served`, cut the power, and recover from the login to the survivor."""
     with workload.require_undisturbed_pods():
         served.update(_cut_power(kills_etcd=kills_etcd))
-        require_texts(operator.run_restore("before", AUTHORIZE_OPTION, status=4), ["--keep-data"])
-        operator.confirm_draft()
+        power_cut.begin_keeping_data(operator)
         power_cut.restore_on_survivor(operator)
 
 
 def _require_kept(served: dict[str, str], _operator: Operator) -> None:
     """Require that the survivor serves each of these objects with the same UID."""
-    present = _list_objects()
+    present = power_cut.list_served_objects(SURVIVOR)
     if lost := [name for uid, name in served.items() if uid not in present]:
         raise UnexpectedResultError(f"these objects were lost: {', '.join(lost)}")
     print_line(f"  all {len(served)} objects exist")
-
-
-def _list_objects() -> dict[str, str]:
-    """Return the kind and name of each object that the survivor serves, by its UID."""
-    return {
-        item["metadata"]["uid"]: f"{item['kind']}/{item['metadata']['name']}"
-        for item in power_cut.list_survivor_objects(_KINDS, "--all-namespaces")
-    }

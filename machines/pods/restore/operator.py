@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 AUTHORIZE_OPTION: Final = "--authorize=Machines Lab"
 RESET_TITLE: Final = "Reset etcd"
+_LOGIN_OPTION: Final = f"--ssh {SERVER_ALIAS}"
 _COMMANDS_HEADING: Final = "Run on this workstation:"
 _ACTION_TITLE: Final = re.compile(r"Step \d+ of about \d+: (.*)")
 _ACTION_COMMAND: Final = re.compile(r"(?m)^ *(?:run)? +(bash \S.*)$")
@@ -44,14 +45,16 @@ class Operator:
         options: The options that name the cluster, as the suite last printed them under `next`.
         actions: The titles of the actions that have been run.
         output: The output of the suite's latest step.
+        last_line: The command that was run last.
         snapshot: The name of the snapshot to restore.
     """
 
     login: OperatorLogin
     transcript: Path
-    options: str = f"--ssh {SERVER_ALIAS}"
+    options: str = _LOGIN_OPTION
     actions: list[str] = field(default_factory=list)
     output: str = ""
+    last_line: str = ""
     snapshot: str = ""
 
     def write_file(self, name: str, content: bytes) -> None:
@@ -63,6 +66,7 @@ class Operator:
 
     def run(self, line: str, status: int = 0) -> str:
         """Run a line of shell, require its exit status, and return its output."""
+        self.last_line = line
         started = time.monotonic()
         result = self.login.run("sh", "-c", line, cwd=self.login.home, timeout=_TIMEOUT_SECONDS)
         output = result.stdout + result.stderr
@@ -83,11 +87,22 @@ class Operator:
         self.output = self.run(line, status)
         return self.output
 
-    def confirm_draft(self) -> None:
-        """Run the commands that were printed with a drafted inventory, and give the reasons."""
+    def forget_inventory(self) -> None:
+        """Name the cluster by the one login again, as at the start of a new restore."""
+        self.options = _LOGIN_OPTION
+
+    def confirm_draft(self, status: int = 0) -> str:
+        """Run the commands that were printed with a drafted inventory, and give the reasons.
+
+        Return the output of the last command, which must exit with this status.
+        """
         require_texts(self.output, [_COMMANDS_HEADING])
-        for line in self.output.partition(_COMMANDS_HEADING)[2].strip().splitlines():
-            self.output = self.run(line.strip().replace("REASON", "the lab has caused this"))
+        block = self.output.partition(_COMMANDS_HEADING)[2].strip()
+        *downloads, last = block.replace("REASON", "the lab has caused this").splitlines()
+        for line in downloads:
+            self.run(line.strip())
+        self.output = self.run(last.strip(), status)
+        return self.output
 
     def run_action(self, status: int = 0) -> str:
         """Run the one line of the action that was printed last, and return its output."""

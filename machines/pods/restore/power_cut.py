@@ -18,25 +18,98 @@ from machines.pods.restore.operator import AUTHORIZE_OPTION
 from machines.suite import UnexpectedResultError, require_texts
 
 if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
     from machines.pods.restore.operator import Operator
 
 # The first server has the highest priority for the VIP, so it takes the agents back when it boots.
 SURVIVOR: Final = Container(topology.CONTROL_PLANES[1])
-_OLD_SERVERS: Final = (Container(topology.CONTROL_PLANES[0]), Container(topology.CONTROL_PLANES[2]))
+FIRST_SERVER: Final = Container(topology.CONTROL_PLANES[0])
+# Kubernetes itself deletes pods, Events and Leases during an outage, so they are not compared.
+_KINDS: Final = "nodes,namespaces,deployments,daemonsets,services,secrets,configmaps"
+
+
+def list_old_servers() -> tuple[Container, Container]:
+    """Return the two servers that lose power. An earlier stage may have replaced the third."""
+    spare = Container(topology.SPARE_SERVER)
+    return FIRST_SERVER, spare if spare.folder.exists() else Container(topology.CONTROL_PLANES[2])
+
+
+def run_kubectl(server: Container, *arguments: str, stdin: str | None = None) -> str:
+    """Run kubectl against the server's own API server, and return its output."""
+    kubectl = (f"{cluster.DATA_DIR}/bin/kubectl", f"--kubeconfig={cluster.KUBECONFIG_PATH}")
+    return server.check_output(*kubectl, *arguments, stdin=stdin)
 
 
 def list_survivor_objects(*arguments: str) -> list[dict[str, Any]]:
     """Return the objects that `kubectl get` lists at the survivor's own API server."""
-    kubectl = (f"{cluster.DATA_DIR}/bin/kubectl", f"--kubeconfig={cluster.KUBECONFIG_PATH}")
-    listing = SURVIVOR.check_output(*kubectl, "get", *arguments, "--output=json")
+    listing = run_kubectl(SURVIVOR, "get", *arguments, "--output=json")
     items: list[dict[str, Any]] = json.loads(listing)["items"]
     return items
+
+
+def list_served_objects(server: Container) -> dict[str, str]:
+    """Return the kind and name of each lasting object that the server serves, by its UID."""
+    listing = run_kubectl(server, "get", _KINDS, "--all-namespaces", "--output=json")
+    return {
+        item["metadata"]["uid"]: f"{item['kind']}/{item['metadata']['name']}"
+        for item in json.loads(listing)["items"]
+    }
+
+
+def write_config_maps(server: Container, prefix: str, count: int) -> set[str]:
+    """Create ConfigMaps through the server's own API server, and return their UIDs."""
+    config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": prefix}}
+    create = ("create", "--filename=-", "--output=jsonpath={.metadata.uid} ")
+    manifests = json.dumps(config_map) * count
+    uids = set(run_kubectl(server, workload.NAMESPACE_OPTION, *create, stdin=manifests).split())
+    if len(uids) != count:
+        raise LabError(f"{server.machine.name} created {len(uids)} ConfigMaps, expected {count}")
+    return uids
+
+
+def require_same_objects(present: Collection[str] = (), absent: Collection[str] = ()) -> None:
+    """Require that all API servers serve the same objects, with the first UIDs and not the second.
+
+    Each server also writes an object, which the others miss if their watches have stalled.
+    """
+    servers = (SURVIVOR, *list_old_servers())
+    expected = set(present)
+    for server in servers:
+        expected |= write_config_maps(server, "written-last-", 1)
+
+    def check_servers() -> list[str]:
+        served = {server.machine.name: list_served_objects(server) for server in servers}
+        return check_same_objects(served, expected, set(absent))
+
+    workers.wait_until_passing(check_servers)
+
+
+def check_same_objects(
+    served: Mapping[str, Mapping[str, str]], present: set[str], absent: set[str]
+) -> list[str]:
+    """Return a message for each server that lacks an object, or has one that must be gone."""
+    everything = {uid: name for objects in served.values() for uid, name in objects.items()}
+    problems = []
+    for server, objects in served.items():
+        if missing := (present | everything.keys()) - absent - objects.keys():
+            names = sorted(everything.get(uid, uid) for uid in missing)
+            problems.append(f"{server} lacks {', '.join(names)}")
+        if remaining := sorted(objects[uid] for uid in absent & objects.keys()):
+            problems.append(f"{server} still serves {', '.join(remaining)}")
+    return problems
 
 
 def power_off_two_servers() -> None:
     """Cut the power of both servers at once. RKE2 stays enabled on them."""
     with ThreadPoolExecutor() as pool:
-        list(pool.map(Container.power_off, _OLD_SERVERS))
+        list(pool.map(Container.power_off, list_old_servers()))
+
+
+def begin_keeping_data(operator: Operator) -> None:
+    """Begin a restore from the login to the survivor, for which `--keep-data` must be offered."""
+    require_texts(operator.run_restore("before", AUTHORIZE_OPTION, status=4), ["--keep-data"])
+    operator.confirm_draft()
 
 
 def restore_on_survivor(operator: Operator) -> None:
@@ -62,21 +135,27 @@ def boot_old_servers(_operator: Operator) -> None:
     have no endpoints for a moment when the agents return, so no stage probes one during this time.
     """
     booted_at = datetime.now(UTC)
-    layers = build_layers(real_pods=True)
-    for server in _OLD_SERVERS:
-        server.start(layers)
-    for server in _OLD_SERVERS:
-        server.wait_for_boot()
-    for server in _OLD_SERVERS:
-        cluster.wait_for_active_unit(server, cluster.SERVER_UNIT)
-    cluster.wait_for_vip_holder(_OLD_SERVERS[0].machine)
+    power_on_two_servers()
+    cluster.wait_for_vip_holder(FIRST_SERVER.machine)
     workers.wait_until_passing(lambda: _check_leases_renewed(booted_at))
+
+
+def power_on_two_servers() -> None:
+    """Boot both servers, and wait until RKE2 runs on them."""
+    layers = build_layers(real_pods=True)
+    servers = list_old_servers()
+    for server in servers:
+        server.start(layers)
+    for server in servers:
+        server.wait_for_boot()
+    for server in servers:
+        cluster.wait_for_active_unit(server, cluster.SERVER_UNIT)
 
 
 def rejoin_old_servers(operator: Operator) -> None:
     """Require that `next` stops for both servers, and follow its advice to the end."""
     output = operator.run_restore("next", status=1)
-    require_texts(output, [f"--back={server.machine.name}" for server in _OLD_SERVERS])
+    require_texts(output, [f"--back={server.machine.name}" for server in list_old_servers()])
     options = sorted(set(re.findall(r"--back=[\w-]+", output)))
     operator.run_restore("next", *options, AUTHORIZE_OPTION)
     operator.run_action()

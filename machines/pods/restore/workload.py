@@ -79,7 +79,7 @@ def lose_data() -> None:
 
 def shorten_arp_timeout() -> None:
     """Let a connection to a server that is off fail sooner, because every step probes it."""
-    for container in map(Container, topology.MACHINES):
+    for container in map(Container, (*topology.MACHINES, topology.SPARE_SERVER)):
         if container.is_running:
             container.check_output("sysctl", "net.ipv4.neigh.eth0.retrans_time_ms=100")
             container.check_output("ip", "neighbor", "flush", "dev", "eth0")

@@ -18,7 +18,9 @@ from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     import subprocess
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
+
+    from machines.topology import Machine
 
 _SKIPPED_CHECKS: Final = frozenset({"cilium", "hubble"})
 # The machines share the host's clock, disk and memory, and the lab cannot change their state.
@@ -40,7 +42,7 @@ def prepare_for_health_run() -> None:
     take_snapshots()
 
 
-def take_snapshots() -> None:
+def take_snapshots(servers: Sequence[Machine] = topology.CONTROL_PLANES) -> None:
     """Take and record a snapshot on each server, and copy it to the bastion.
 
     A roll needs a copy of the newest snapshot, and several may be taken in the same second.
@@ -48,7 +50,7 @@ def take_snapshots() -> None:
     bastion = Container(topology.BASTION)
     directory = f"/home/{topology.SSH_USER}/rke2-snapshots"
     bastion.check_output("install", "-d", f"--owner={topology.SSH_USER}", "-m", "0700", directory)
-    for machine in topology.CONTROL_PLANES:
+    for machine in servers:
         server = Container(machine)
         server.check_output("rke2", "etcd-snapshot", "save")
         listing = server.check_output("rke2", "etcd-snapshot", "ls", "-o", "json")

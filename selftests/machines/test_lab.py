@@ -34,7 +34,7 @@ def test_a_machine_is_found_by_an_unambiguous_suffix(name):
     assert topology.get_machine(name).name.endswith(name)
 
 
-@pytest.mark.parametrize("name", ["", "01", "cp04", "rke-cp"])
+@pytest.mark.parametrize("name", ["", "01", "cp05", "rke-cp"])
 def test_an_unknown_name_lists_the_machines(name):
     with pytest.raises(LabError, match="rke-platform03"):
         topology.get_machine(name)

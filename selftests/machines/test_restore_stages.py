@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from machines import dirs
-from machines.pods.restore import dns_replicas, power_cut, workload
+from machines.pods.restore import dns_replicas, new_servers, overwrite, power_cut, workload
 from machines.pods.restore.database_mount import convert_to_old_killall
 from machines.pods.restore.operator import Operator
 from machines.suite import UnexpectedResultError
@@ -23,13 +23,17 @@ RESTORE NEXT: Step 6 of about 13: Reset etcd to the snapshot on rke-cp02.
 END = "RESTORE NEXT: No action is left.\n"
 
 
-def create_scripted_operator(directory, *outputs):
-    """Return an operator whose commands print these outputs, and the list of those commands."""
+def create_scripted_operator(directory, *outputs, statuses=()):
+    """Return an operator whose commands print these outputs, and the list of those commands.
+
+    The first commands exit with `statuses`, and the others with 0.
+    """
     lines = []
+    remaining = iter(statuses)
 
     def run(*argv, **_):
         lines.append(argv[-1])
-        return subprocess.CompletedProcess(argv, 0, outputs[len(lines) - 1], "")
+        return subprocess.CompletedProcess(argv, next(remaining, 0), outputs[len(lines) - 1], "")
 
     return Operator(SimpleNamespace(home=directory, run=run), directory / "transcript"), lines
 
@@ -113,3 +117,41 @@ def test_the_replicas_of_coredns_must_restart_in_turn(first, second, passes, mon
     expectation = nullcontext() if passes else pytest.raises(UnexpectedResultError, match="order")
     with expectation, dns_replicas.require_restart_in_turn():
         pass
+
+
+@pytest.mark.parametrize(
+    ("second", "present", "absent", "expected"),
+    [
+        ({"1": "ConfigMap/one"}, {"1"}, {"2"}, []),
+        ({}, set(), set(), ["b lacks ConfigMap/one"]),
+        ({"1": "ConfigMap/one"}, {"2"}, set(), ["a lacks 2", "b lacks 2"]),
+        ({"1": "ConfigMap/one", "2": "Secret/two"}, set(), {"2"}, ["b still serves Secret/two"]),
+    ],
+)
+def test_the_api_servers_must_serve_the_same_objects(second, present, absent, expected):
+    served = {"a": {"1": "ConfigMap/one"}, "b": second}
+    assert power_cut.check_same_objects(served, present, absent) == expected
+
+
+def test_the_operator_runs_the_printed_corrections_before_it_ends_the_restore(tmp_path):
+    stop = "  next      remove its machine_id:\n            sed -i.bak '/a/d' draft.yaml\n"
+    outputs = (stop, "", "see `restore next`", END, "The cluster is restored. server-token")
+    operator, lines = create_scripted_operator(tmp_path, *outputs, statuses=(1, 0, 1))
+    new_servers._end_restore(operator, ["a"])
+    assert lines[1] == "sed -i.bak '/a/d' draft.yaml"
+    assert len(lines) == len(outputs)
+
+
+def test_advice_to_power_off_a_new_member_fails_the_stage(tmp_path):
+    operator, _ = create_scripted_operator(tmp_path, "  fix  power it\n    off", statuses=(1,))
+    with pytest.raises(UnexpectedResultError, match="would stop a new member"):
+        new_servers._end_restore(operator, ["a"])
+
+
+def test_an_exit_from_an_overwrite_must_be_a_whole_command():
+    output = (
+        "  options  1. to restore again:\n    rke2-acceptance restore before --authorize=NAME\n"
+    )
+    assert overwrite._find_exit(output, "before").endswith("before --authorize=Lab")
+    with pytest.raises(UnexpectedResultError, match="one command for `abandon`"):
+        overwrite._find_exit(output, "abandon")

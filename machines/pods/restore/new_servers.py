@@ -162,7 +162,13 @@ def _require_healthy(team: _Team) -> None:
     """Require that health passes in the operator's log, and that all servers agree."""
     operator = team.operator
     power_cut.require_same_objects()
-    operator.write_file("settings.yaml", json.dumps(health.build_settings()).encode())
+    # RKE2 deletes the records of snapshots that are gone, and its schedule takes new ones.
+    cluster.kubectl("delete", "etcdsnapshotfiles", "--all")
+    health.take_snapshots([server.machine for server in (SURVIVOR, *empty_machines.NEW_SERVERS)])
+    settings = health.build_settings()
+    # The host is still busy with the new servers.
+    settings["limits"] |= {"command": 60, "etcd": 60}
+    operator.write_file("settings.yaml", json.dumps(settings).encode())
     operator.forget_inventory()
     operator.run(f"rke2-acceptance health {operator.options} --inventory=settings.yaml")
 

@@ -126,7 +126,7 @@ def _require_network_passes(operator: Operator) -> None:
 _STEPS: Final = {
     "the survivor has been restored once": _restore_once,
     "the old servers overwrite a second restore, and `next` says so": _overwrite,
-    "after `abandon`, all API servers agree, and `network` passes": _keep_old_cluster,
-    "the old servers overwrite a third restore, and `next` says so": _overwrite,
     "after `--replace`, all API servers agree, and `network` passes": _restore_again,
+    "the old servers overwrite another restore, and `next` says so": _overwrite,
+    "after `abandon`, all API servers agree, and `network` passes": _keep_old_cluster,
 }

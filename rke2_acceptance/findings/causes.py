@@ -1,6 +1,10 @@
 """The causes that are measured when a gate does not pass, by the names that `symptom_of` uses."""
 
 from enum import StrEnum
+from typing import Final
+
+IF_INCONCLUSIVE: Final = "if inconclusive: "
+"""Starts a name in a gate's `symptom_of` that can explain an UNKNOWN, but never a FAIL."""
 
 
 class Cause(StrEnum):
@@ -16,7 +20,7 @@ class Cause(StrEnum):
     ETCD_DOWN = "etcd-down"
     API_DOWN = "api-down"
     QUERY_FAILS = "query-fails"
-    """The node's API is down or refuses the suite. This explains only inconclusive results."""
+    """The node's API is down or refuses the suite."""
     UNREGISTERED = "unregistered"
     KEEPALIVED_ABSENT = "keepalived-absent"
     KEEPALIVED_DOWN = "keepalived-down"
@@ -26,8 +30,6 @@ class Cause(StrEnum):
     CILIUM_AGENT = "cilium"
     CILIUM_OPERATOR = "cilium-operator"
     HUBBLE_RELAY = "hubble-relay"
-    NO_FLOWS = "no-flows"
-    """Hubble's relay or an agent is down. This explains only inconclusive results."""
     COREDNS = "coredns"
 
     def on(self, node: str = "{node}") -> str:

@@ -288,11 +288,11 @@ def _add_symptoms(
     explained = problem.records if problem.is_measured else problem.symptoms
     gate_ids = unique_nonempty(record.gate for record in explained)
     # The error of a query that failed for this cause says nothing more about the cluster.
-    effects = [
-        format_finding_headline(get_record_findings(record)[0])
-        for record in problem.symptoms
-        if record.verdict is Verdict.FAIL
-    ]
+    failures = [record for record in problem.symptoms if record.verdict is Verdict.FAIL]
+    # The console has room for only a few, so the first of each gate comes before any second.
+    first_by_gate = {record.gate: record for record in reversed(failures)}
+    failures.sort(key=lambda record: record is not first_by_gate[record.gate])
+    effects = [format_finding_headline(get_record_findings(record)[0]) for record in failures]
     is_named = all(gate_id in gate_names for gate_id in gate_ids)
     labels = dict.fromkeys([*_CAUSE_LABELS, *rows])
     rows = rows | {

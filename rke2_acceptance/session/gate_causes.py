@@ -12,7 +12,7 @@ import msgspec
 from rke2_acceptance.applylog.explanations import CAUSES, Explanation
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.findings.causes import Cause
+from rke2_acceptance.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.health.examination.examine import examine_nodes
 from rke2_acceptance.health.examination.gate_causes import Causes, query_causes
@@ -214,14 +214,15 @@ def _list_options(
     cluster: Cluster, attempt: GateAttempt, finding: Finding, *, is_inconclusive: bool
 ) -> list[list[str]]:
     """Return the names that could explain the finding, in one list for each of its nodes."""
-    excluded = {Cause.QUERY_FAILS} if is_inconclusive else {Cause.QUERY_FAILS, Cause.NO_FLOWS}
-    declared = [name for name in attempt.gate.symptom_of if name not in excluded]
     subjects = _list_subjects(cluster, finding)
-    if is_inconclusive and Cause.QUERY_FAILS in attempt.gate.symptom_of:
-        if subjects:
-            declared += [Cause.QUERY_FAILS.on(), Cause.UNREGISTERED.on()]
-        else:
-            declared += [Cause.ENDPOINT_DOWN]
+    declared = [
+        name.removeprefix(IF_INCONCLUSIVE)
+        for name in attempt.gate.symptom_of
+        if is_inconclusive or not name.startswith(IF_INCONCLUSIVE)
+    ]
+    if subjects and is_inconclusive:
+        # A query that was sent to a node does not depend on the endpoint.
+        declared = [name for name in declared if name != Cause.ENDPOINT_DOWN]
     return [
         [name.replace("{node}", subject) for name in (*finding.symptom_of, *declared)]
         for subject in subjects or [""]

@@ -11,7 +11,7 @@ import pytest
 from rke2_acceptance.applylog.explanations import Explanation
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.findings.causes import Cause
+from rke2_acceptance.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.gates import GATES, get_gate, select_procedure
 from rke2_acceptance.health.examination.gate_causes import find_keepalived_error
@@ -159,6 +159,12 @@ SINGLE_FAULTS = {
         "Cilium operator: no pod",
         "scaled to 0",
     ),
+    "endpoint": (
+        ("C.1", "C.2", "C.4"),
+        [{"api-refused": "rke-cp01"}, {"vip-held-by": ["rke-cp01"]}],
+        "rke-cp01: its API server is not ready",
+        "C.1, C.2, C.4",
+    ),
     "worker": (PHASE_D, [{"node-unregistered": WORKER}], f"{WORKER} is not registered", "D.6"),
 }
 
@@ -246,7 +252,11 @@ def test_a_gate_explains_another_only_on_the_same_node_and_in_the_same_run(node,
 
 
 def test_gates_name_only_causes_and_gates_that_exist():
-    names = {name.partition(" ")[0] for gate in GATES for name in gate.symptom_of}
+    names = {
+        name.removeprefix(IF_INCONCLUSIVE).partition(" ")[0]
+        for gate in GATES
+        for name in gate.symptom_of
+    }
     assert names <= {*Cause, *(gate.id for gate in GATES)}
 
 

@@ -20,6 +20,10 @@ if TYPE_CHECKING:
 
 Problems: TypeAlias = "Iterable[str | Unknown]"
 
+_CHECK_PATH = Diagnose(
+    "check that the monitor is up, then F1.gw, F1.c and the return route on the Ceph side (F1.b)"
+)
+
 
 def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> Findings:
     """Return the problems as findings with the given location and hint.
@@ -65,7 +69,7 @@ def collect_node_monitor_findings(
     )
     return collect_findings(
         located,
-        hint=hint or Diagnose("check F1.gw, F1.c and the return route on the Ceph side (F1.b)"),
+        hint=hint or _CHECK_PATH,
     )
 
 

@@ -412,7 +412,6 @@ def _add_agent_cause(causes: Causes, node: Node, agents: PodList) -> None:
     own_pods = [pod for pod in agents.pods if pod.node == node.name]
     names = [
         Cause.CILIUM_AGENT,
-        Cause.NO_FLOWS,
         *(Cause.CILIUM_AGENT.on(pod.name) for pod in own_pods),
     ]
     down = causes.find([Cause.RKE2_DOWN.on(node.name)])
@@ -432,10 +431,9 @@ def _add_component_causes(
     causes: Causes, cause: Cause, component: pods.Component, pod_list: PodList
 ) -> None:
     """Add a fault for each pod of a Deployment that is not Ready, or for its lack of pods."""
-    names = [cause, Cause.NO_FLOWS] if cause is Cause.HUBBLE_RELAY else [cause]
     for finding in map(Finding, pods.check_component_running(pod_list, component, min_pods=1)):
         deeper = [Cause.RKE2_DOWN.on(finding.where)]
         # The operator uses the host's network, so it needs no agent.
         if cause is not Cause.CILIUM_OPERATOR:
             deeper.append(Cause.CILIUM_AGENT.on(finding.where))
-        causes.add(finding.copy_with(code=cause), *names, symptom_of=deeper)
+        causes.add(finding.copy_with(code=cause), cause, symptom_of=deeper)

@@ -7,7 +7,7 @@ the gate's findings then lose their own card.
 
 from typing import Final
 
-from rke2_acceptance.findings.causes import Cause
+from rke2_acceptance.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.procedure.gate import Gate
 
 _ETCD: Final = (Cause.API_DOWN.on(),)
@@ -59,7 +59,6 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "D2.ciliumnodes": (*_AGENT, Cause.CILIUM_ABSENT),
     "D2.dns": (Cause.COREDNS,),
     "D2.dns-utils": (Cause.COREDNS, "D2.dns"),
-    "D2.netpol": (Cause.NO_FLOWS,),
     "D2.status": (Cause.CILIUM_ABSENT,),
     "D2.connectivity": (Cause.CILIUM_AGENT, Cause.HUBBLE_RELAY, Cause.COREDNS),
     "D2.hubble": _HUBBLE,
@@ -73,11 +72,20 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "G.7": ("G.6",),
     "G.8": ("G.6", "G.7"),
 }
+_CAUSES_IF_INCONCLUSIVE: Final[dict[str, tuple[str, ...]]] = {
+    "D2.netpol": (Cause.HUBBLE_RELAY, Cause.CILIUM_AGENT),
+    "F1.d": ("F1.gw", "F1.ping"),
+    "G.2": ("G.1",),
+    "G.5": ("G.1",),
+}
+_FAILED_QUERY: Final = (Cause.QUERY_FAILS.on(), Cause.UNREGISTERED.on(), Cause.ENDPOINT_DOWN)
 _GATES_WITHOUT_API: Final = ("F0.", "F1.", "E.0")
 
 
 def list_possible_causes(gate: Gate) -> tuple[str, ...]:
     """Return the names of the causes and the gates that can explain the gate's findings."""
     uses_api = gate.about_cluster and not gate.id.startswith(_GATES_WITHOUT_API)
-    queries = (Cause.QUERY_FAILS,) if uses_api and not gate.drill else ()
-    return (*_CAUSES.get(gate.id, ()), *queries)
+    if_inconclusive = _CAUSES_IF_INCONCLUSIVE.get(gate.id, ())
+    if uses_api and not gate.drill:
+        if_inconclusive += _FAILED_QUERY
+    return (*_CAUSES.get(gate.id, ()), *(IF_INCONCLUSIVE + name for name in if_inconclusive))

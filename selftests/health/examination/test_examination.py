@@ -207,7 +207,8 @@ def test_health_examines_the_agent_that_ssh_names(tmp_path):
 def test_a_gate_explains_the_server_that_it_misses(tmp_path):
     faults = [{"start-fails": {"node": SERVER, "etcd": DAMAGED}}]
     result = run_suite(tmp_path, faults, "--lab-inventory=load-balancer", "--gate=C.1")
-    assert f"{SERVER}: the etcd database on this server is damaged" in result.text
+    assert f"C.1  {SERVER}: rke2-server.service is not running" in result.text
+    assert "suspect   the etcd database on this server is damaged" in result.text
 
 
 @pytest.mark.thorough

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pods import PodSummary
     from rke2_acceptance.queries.prefetch import BatchClient
     from rke2_acceptance.restore.context import RestoreContext
+    from rke2_acceptance.restore.state import NodeState
 
 # These are the health checks of nodes, pods, the leaders' Leases, volumes, controllers and DNS.
 _WORKLOAD_CHECKS: Final = ("H16", "H17", "H18", "H20", "H30", "H31")
@@ -71,8 +72,7 @@ def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
         if name not in started and not (state.is_server or state.is_held or ctx.attempt.version):
             # The cluster runs without this agent's restart, so the gate `complete` reports it.
             continue
-        if name not in started and ctx.attempt.is_over and not state.is_held:
-            # This node has joined after the end of the restore.
+        if _has_joined_afterwards(ctx, state):
             continue
         if name not in started:
             yield Finding("was not started by this restore", where=name, hint=_RUN_NEXT)
@@ -86,6 +86,14 @@ def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
     for name in observation.objects.absent_nodes if observation.objects else ():
         if not observation.list_marked(ctx.attempt.id, f"deleted-{name}"):
             yield Finding("is gone, but its Node has not been deleted", where=name, hint=_RUN_NEXT)
+
+
+def _has_joined_afterwards(ctx: RestoreContext, state: NodeState) -> bool:
+    """Return whether the node was added or rebuilt after the restore had been completed."""
+    attempt = ctx.attempt
+    restored = ctx.observation.list_marked(attempt.id, "reset")
+    is_complete = attempt.is_over and any("started" in first.markers for first in restored)
+    return is_complete and not state.record.id
 
 
 def check_one_etcd_cluster(ctx: RestoreContext) -> Iterator[Finding]:
@@ -209,7 +217,9 @@ def _check_nothing_stale(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield a finding for each node whose kubelet or platform may have a stale cache."""
     attempt = ctx.attempt
     observation = ctx.observation
-    for state in () if attempt.is_over else observation.list_unmarked(attempt.id, "started"):
+    for state in observation.list_unmarked(attempt.id, "started"):
+        if _has_joined_afterwards(ctx, state):
+            continue
         yield Finding("has not been restarted since the reset", where=state.name, hint=_RUN_NEXT)
     for name in observation.unreachable_agents:
         hint = f"once it answers, {_RUN_NEXT}\n{conditions.format_off_hint(name)}"

@@ -453,6 +453,11 @@ def test_after_requires_every_step(at):
     assert at("done").check(check) == ""
     assert "has not been restored" in at("reset").check(check)
     assert "was not started" in at("third").check(check)
+    rebuilt = at("done").node(THIRD, record=AttemptRecord()).decided(is_over=True)
+    assert rebuilt.check(check) == ""
+    for name in (FIRST, SECOND):
+        rebuilt.node(name, record=AttemptRecord())
+    assert "was not started" in rebuilt.check(check)
     assert "still has the start guard" in at("finish").check(check)
     assert "unreadable" in at("done").settings(THIRD, error="unreadable").check(check)
     assert "not been put back" in at("done").settings(THIRD, has_server_drop_in=True).check(check)

@@ -35,8 +35,9 @@ class CommandDrill(Drill):
         fault_command: Causes the fault.
         undo_command: Reverts the fault. It must be idempotent.
         probe: Changes nothing, and exits 0 before the fault and after the undo, but not in between.
-        hold: Seconds for which the fault lasts while the API is sampled.
-        timeout: Seconds that the fault, the undo and the wait for recovery may each take.
+            Only its exit status is kept.
+        hold: Seconds for which the fault lasts while the API is sampled and the probe is repeated.
+        timeout: Seconds that the fault, the undo and each wait for the probe may take.
     """
 
     context: DrillContext
@@ -75,11 +76,17 @@ class CommandDrill(Drill):
         return [self._build_step(self.fault_command)]
 
     def confirm_fault(self) -> str:
-        """Verify that the probe fails now, and let the fault last for `hold` seconds."""
-        unchanged = Finding(f"`{self.probe}` still succeeds", where=self.node.name)
-        self.context.require(lambda: () if self._check_probe() else (unchanged,))
-        if self.hold:
-            self.context.pause(self.hold, "the fault is active")
+        """Wait until the probe fails, and require that it keeps failing for `hold` seconds."""
+        self.context.wait_until_passes(
+            lambda: self._check_probe_fails("still succeeds"),
+            f"`{self.probe}` fails",
+            within=self.timeout,
+        )
+        self.context.require_throughout(
+            lambda: self._check_probe_fails(f"succeeded again during the hold of {self.hold:g} s"),
+            "the fault is active",
+            seconds=self.hold,
+        )
         return f"`{self.probe}` fails on {self.node.name}"
 
     def check_during_fault(self) -> Findings:
@@ -104,10 +111,17 @@ class CommandDrill(Drill):
         argv = shlex.join(["/bin/sh", "-c", command])
         return Step(f"run `{command}`", self.node, argv, self.timeout)
 
+    def _check_probe_fails(self, problem: str) -> Findings:
+        """Return a finding that describes the problem if the probe exits 0."""
+        if self._check_probe():
+            return ()
+        return (Finding(f"`{self.probe}` {problem}", where=self.node.name),)
+
     def _check_probe(self) -> Findings:
         """Return a finding unless the probe exits 0."""
         command = f"sudo -n /bin/sh -c {shlex.quote(self.probe)}"
-        request = HostCommand(self.node.name, command, self.context.cluster.limits.command)
+        limit = self.context.cluster.limits.command
+        request = HostCommand(self.node.name, command, limit, is_status_only=True)
         result = require_executed(self.context.client.refresh([request])[request])
         if result.rc == 0:
             return ()

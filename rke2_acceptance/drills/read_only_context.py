@@ -314,6 +314,23 @@ class ReadOnlyContext:
             self.show_progress(f"{self.gate}: {description}: {remaining:.0f} s left")
             time.sleep(min(remaining, 0.2))
 
+    def require_throughout(
+        self, check: Callable[[], Findings], description: str, *, seconds: float
+    ) -> None:
+        """Let time pass as `pause` does, and repeat a check during it and at its end.
+
+        Raises:
+            CheckFailedError: The check had findings.
+            InconclusiveError: The check was inconclusive twice in a row.
+            StopRequestedError: A signal was received outside a recovery.
+        """
+        deadline = time.monotonic() + seconds
+        while (remaining := deadline - time.monotonic()) > 0:
+            self.show_progress(f"{self.gate}: {description}: {remaining:.0f} s left")
+            time.sleep(min(remaining, self.cluster.limits.vip_poll))
+            self.raise_if_interrupted()
+            self.require(lambda: self.retry_once(check))
+
     @contextmanager
     def undo_on_error(
         self, undo: Callable[[BaseException | None], None], when: str

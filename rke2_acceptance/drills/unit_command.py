@@ -2,24 +2,25 @@
 
 systemd expands `${name}` and `$$` in a unit's command, so `rm -rf ${dir}/*` would run as
 `rm -rf /*`. Escaping is not safe either, because newer versions double each `$` again when they
-reload the unit. Such a command therefore runs from a file that only root can read.
+reload the unit. After a reload, version 252 also puts a backslash before each `;`, which joins two
+commands into one. Such a command therefore runs from a file that only root can read.
 """
 
+import re
 import shlex
 from typing import Final
 
 RUNTIME_DIRECTORY: Final = "/run/rke2-acceptance"
 
+# Some versions also print a line break as it is, which garbles `systemctl list-units`.
+_UNSAFE_CHARACTER: Final = re.compile(r"[$;\n]")
 # Unlike sudo, systemd does not set these for root, so `$HOME/cache` would mean `/cache`.
 _ENVIRONMENT: Final = "export HOME=/root USER=root LOGNAME=root"
 
 
 def needs_command_file(argv: str) -> bool:
-    """Return whether a command line must be kept from systemd.
-
-    Some versions print a line break in a unit's command as it is, which garbles `list-units`.
-    """
-    return "$" in argv or "\n" in argv
+    """Return whether systemd could change a command line, which must then be kept from it."""
+    return _UNSAFE_CHARACTER.search(argv) is not None
 
 
 def format_remove_file_command(unit: str) -> str:

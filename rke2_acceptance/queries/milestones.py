@@ -14,7 +14,10 @@ BEGIN: Final = "begin"
 """The step that records which node a drill is going to disrupt."""
 
 RUNNING_TEST: Final = "run the drill's test"
-"""The step in which a user's plain drill runs. Its state is `done` only if the drill passed."""
+"""The step that raises the alarm of a user's drill. Its state is `done` if the alarm has ended."""
+
+ARMING: Final = "arm the undo"
+"""The step that sets a drill's undo timer on a node."""
 
 DRAINING: Final = "start the drain"
 """The step from which a cordon on the target node is attributed to this drill."""

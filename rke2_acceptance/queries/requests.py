@@ -6,6 +6,7 @@ contacting anything, and two gates that send the same request share one result.
 
 from __future__ import annotations
 
+import inspect
 import re
 import shlex
 from dataclasses import dataclass, field
@@ -17,6 +18,15 @@ from rke2_acceptance.queries.findings import Diagnose, Finding
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from datetime import datetime
+
+
+def _is_created_by_test() -> bool:
+    """Return whether the `HostCommand` that is being created was written outside this package."""
+    frame = inspect.currentframe()
+    while frame and (frame.f_globals is globals() or frame.f_code.co_name == "command_on"):
+        frame = frame.f_back
+    module = frame.f_globals.get("__name__", "") if frame else ""
+    return module.partition(".")[0] != __name__.partition(".")[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +47,10 @@ class HostCommand:
             if its text mentions sudo.
         is_batched: Whether a command with secret output is nevertheless sent and cached like any
             other of its batch, because many checks read it.
+        is_status_only: Whether the output is discarded, except for a message that says why the
+            command could not be started.
+        is_from_test: Whether a test wrote the command, so that the suite does not know what it
+            prints. The secrets in its output are then recognized by their origin and their names.
     """
 
     host: str
@@ -47,6 +61,8 @@ class HostCommand:
     is_literal: bool = field(default=False, repr=False, compare=False)
     is_unprivileged: bool = field(default=False, repr=False, compare=False)
     is_batched: bool = field(default=False, repr=False, compare=False)
+    is_status_only: bool = field(default=False, repr=False)
+    is_from_test: bool = field(default_factory=_is_created_by_test, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

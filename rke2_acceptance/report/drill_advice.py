@@ -33,16 +33,21 @@ def list_undo_steps(
 ) -> list[str]:
     """Return what a person has to do first, if anything, and the command that settles the undo."""
     drill = undo.gate.removesuffix(UNDO_SUFFIX)
-    if alarm := log.alarms.find_for_undo(undo):
-        lock_holder = "" if alarm.run_ended else alarm.start.run
+    timer_advice = log.undo_tracker.failed_timers.get(drill, [])
+    if undo in log.open_undos_of_users and undo not in log.undo_tracker.failed:
+        alarm = log.alarms.find_for_undo(undo)
+        key = alarm.key if alarm else drill
+        lock_holder = "" if alarm and alarm.run_ended else str(undo.run)
         return [
-            f"check what {alarm.key} changed, and undo it; the suite cannot do that for you",
+            *timer_advice,
+            f"check what {key} changed, and undo it; the suite cannot do that for you",
             "other drills and rolls are blocked until it passes or the latch is cleared",
             format_command(*build_unlock_options(LeftoverLocks(drill, lock_holder, latch=True))),
         ]
     if undo not in log.undo_tracker.unconfirmed:
         # It set the latch, which no ordinary run clears.
         return [
+            *timer_advice,
             f"repair what {drill} left; drills are locked until then",
             format_command(_CLEAR_LATCH_OPTION),
         ]
@@ -51,6 +56,8 @@ def list_undo_steps(
     phase = graph.recheck_step
     has_drills = any(gate.drill for gate in graph.list_step_gates(phase))
     check = format_command("-m", f"{phase.marker} and not drill" if has_drills else phase.marker)
+    if timer_advice:
+        return [*timer_advice, check]
     if log.undo_tracker.was_checked(undo):
         return [f"repair what {drill} left, or wait until the node's timer has undone it", check]
     return [check]

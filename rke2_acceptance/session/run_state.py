@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.session.arguments.adoption import AdoptedGate
+    from rke2_acceptance.session.changes.drill_activity import DrillActivity
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.transport.remote_client import RemoteClient
 
@@ -55,6 +56,8 @@ class RunState:
     status: int = 0
     failed_on_warnings: bool = False
     current: GateAttempt | None = None
+    drill_activity: DrillActivity | None = None
+    """What the running drill has done so far, if it is a user's."""
     phase: Step | None = None
     log_error: str | None = None
     failed_undo: GateRecord | None = None
@@ -122,6 +125,8 @@ class RunState:
 
     def log_step(self, description: str, /, **fields: Any) -> bool:
         """Append a `step` line, optionally for a `gate`, and return whether that succeeded."""
+        if self.drill_activity:
+            self.drill_activity.record_step(description)
         return self.write_log(LineKind.STEP, step=description, **{"gate": None} | fields)
 
     def record_fact(self, name: str, value: Any) -> None:

@@ -12,7 +12,6 @@ from testinfra.backend import base as testinfra_base
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.queries.secrets import register_reply
 from rke2_acceptance.transport.adaptation import adapt_command
 from rke2_acceptance.transport.errors import (
     READ_CAP_DESCRIPTION,
@@ -124,27 +123,25 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
 
     def execute(self, command: str, *args: str, expected: Collection[int] = ()) -> CommandResult:
         """Do the same as `run`, but return the result in the form that the suite's parsers take."""
-        is_secret = may_print_secret(self.quote(command, *args))
         is_harmless = bool(_HARMLESS_TEMPLATE.fullmatch(command))
         line = self.get_command(command, *args)
-        result = self._send(line, is_secret=is_secret, is_harmless=is_harmless)
+        result = self._send(line, is_harmless=is_harmless)
         if problem := self._find_missing_command(
             result, command, expected
         ) or self._find_sudo_error(result):
             raise self.client.record_inconclusive(result.request, problem)
         return result
 
-    def _send(
-        self, line: str, *, is_secret: bool = False, is_harmless: bool = False
-    ) -> CommandResult:
+    def _send(self, line: str, *, is_harmless: bool = False) -> CommandResult:
         """Run the command line, and raise `InconclusiveError` unless its output is complete."""
         request = HostCommand(
             self.hostname,
             line,
             self.client.cluster.limits.command,
-            secret=is_secret,
+            secret=may_print_secret(line),
             is_literal=True,
             is_unprivileged=not self._get_sudo_users(),
+            is_from_test=True,
         )
         reader = self.get_reader()
         if reader and is_harmless:
@@ -154,9 +151,6 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
         if isinstance(result, NoResponse):
             raise self.client.record_inconclusive(request, result.reason)
         assert isinstance(result, CommandResult)
-        # The test gets the output as it is, and can show a value from it without the value's name.
-        register_reply(result.stdout.decode(errors="replace"), is_secret=is_secret)
-        register_reply(result.stderr.decode(errors="replace"), is_secret=False)
         if result.cut:
             hint = Fix(
                 "read less, for example with grep or tail, or raise that limit in the inventory"

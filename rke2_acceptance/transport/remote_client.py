@@ -42,6 +42,7 @@ from rke2_acceptance.transport.errors import (
     do_nothing,
 )
 from rke2_acceptance.transport.kube.api_transport import KubeTransport
+from rke2_acceptance.transport.secret_commands import discard_output, withhold_secret_output
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.transport.ssh.sudo import uses_sudo
 from rke2_acceptance.transport.streaming import stream_command, wait_for_queue_item
@@ -125,8 +126,11 @@ class RemoteClient:
 
     `progress` is called from several threads with short status messages; drills set `quiet` to
     suppress those about requests. `register_secret` is called with key material that must be
-    redacted wherever it appears.
+    redacted wherever it appears. `on_send` is called with the requests that are about to be sent,
+    in the thread that sends them.
     """
+
+    on_send: Callable[[Sequence[Request]], object] = staticmethod(do_nothing)
 
     def __init__(
         self,
@@ -155,6 +159,7 @@ class RemoteClient:
         missing = [request for request in dict.fromkeys(requests) if request not in self._cache]
         if missing:
             self._show_destinations(list(dict.fromkeys(map(_get_destination, missing))))
+            self.on_send(missing)
             self._cache.update(self._send_in_parallel(missing))
         results = {request: self._cache[request] for request in requests}
         for request, result in results.items():
@@ -205,6 +210,7 @@ class RemoteClient:
 
     def prefetch(self, requests: Sequence[Request]) -> None:
         """Fill the cache, bundling the short commands for each host into one."""
+        self.on_send(requests)
         commands_by_host: dict[tuple[str, bool], list[HostCommand]] = {}
         unbundled = []
         for request in dict.fromkeys(requests):
@@ -298,6 +304,7 @@ class RemoteClient:
 
         The `host` and `kube` fixtures use this. It is thread-safe.
         """
+        self.on_send([request])
         self.inconclusive_requests.pop(request, None)
         self._kube.kubeconfig.invalidate_if_failed()
         self.bastion.allow_reconnect({_get_destination(request)})
@@ -316,6 +323,7 @@ class RemoteClient:
 
         `on_line` is called with None while there is no output.
         """
+        self.on_send([request])
         self.bastion.load_credentials()
         result = stream_command(self.bastion, request, on_line)
         self.record_evidence(result)
@@ -323,6 +331,7 @@ class RemoteClient:
 
     def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result:
         """Run a command, and pass its output of any size to `on_data` instead of keeping it."""
+        self.on_send([request])
         self.bastion.load_credentials()
         stopwatch = Stopwatch()
         result: Result
@@ -343,10 +352,12 @@ class RemoteClient:
 
         Results obtained through testinfra are also recorded here.
         """
-        if isinstance(result, CommandResult) and result.request.secret:
-            placeholder = f"({len(result.stdout)} bytes of secret output, kept in memory only)"
-            result = replace(result, stdout=placeholder.encode())
-        self._evidence.setdefault((result.request, result.at), result)
+        key = (result.request, result.at)
+        if key in self._evidence:
+            return
+        if isinstance(result, CommandResult):
+            result = withhold_secret_output(result)
+        self._evidence[key] = result
 
     def drop_repeated_evidence(self) -> None:
         """Keep only the first and the latest result of each request, as the log does."""
@@ -473,7 +484,7 @@ class RemoteClient:
         result = self.bastion.get_host(request.host).run(request, interruptions)
         if result.login_noise:
             self._hosts_with_login_noise.add(request.host)
-        return result
+        return discard_output(result) if request.is_status_only else result
 
     def _probe_tcp(
         self, request: TcpProbe, stopwatch: Stopwatch

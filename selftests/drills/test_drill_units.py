@@ -6,6 +6,7 @@ from rke2_acceptance.drills.units import (
     DrillUnits,
     TransientUnit,
     UnitProgress,
+    check_no_leftover_units,
     parse_leftover_units,
     parse_server_services,
     parse_transient_units,
@@ -14,7 +15,7 @@ from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.drill_world import build_drill_world, node
 from selftests.components.texts import unit
-from selftests.components.world import Reply
+from selftests.components.world import Reply, wetopi
 
 HOST = "rke-cp02"
 NAME = "rke2-drill-20261130T120000Z-ab12-C-6-1"
@@ -167,3 +168,17 @@ def test_an_unreachable_node_is_inconclusive():
 
 def test_a_unit_without_a_known_status_is_judged_by_its_state():
     assert TransientUnit("a.service", "loaded", "active", "exited").progress is UnitProgress.DONE
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("rke2-undo-a.timer loaded active waiting", "let its timer fire, or on"),
+        ("rke2-undo-a.service loaded failed failed", "see why, on"),
+        ("rke2-drill-a.service loaded failed failed", "on rke-cp01: sudo systemctl reset-failed"),
+        ("rke2-drill-a.service loaded active exited", "on rke-cp01: sudo systemctl stop"),
+    ],
+)
+def test_the_advice_about_a_leftover_unit_fits_its_state(line, advice):
+    (finding,) = check_no_leftover_units(parse_leftover_units(line), wetopi().node("rke-cp01"))
+    assert finding.hint.startswith(advice)

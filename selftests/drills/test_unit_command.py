@@ -61,6 +61,12 @@ def test_a_real_shell_gets_the_text_from_a_file_that_is_then_gone(tmp_path, scri
     assert not file.exists()
 
 
+@pytest.mark.parametrize("script", ["echo $1", "true; true", "true\ntrue", "echo 'a' && true"])
+def test_systemd_gets_no_character_that_it_could_change(script):
+    for line in (format_fault(script), build_undo(script).arm_request.command):
+        assert set("$;\n").isdisjoint(line.partition("systemd-run")[2])
+
+
 @live_test()
 async def test_the_lab_expands_a_command_as_systemd_does(lab):
     script = shlex.quote("d=tmp; echo '${d}/$$' >/tmp/seen")

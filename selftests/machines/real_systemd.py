@@ -20,7 +20,8 @@ SCRIPTS = {
     "process": "test \"$$\" = \"$(sh -c 'echo $PPID')\" && echo same; echo '$$ $$$$'",
     "home": 'echo "$HOME/x $USER"',
     "specifiers": "echo %n %% %h 100%",
-    "quotes": "printf '%s|' \"it's\" 'a \"b\"' 'back\\slash' \\; é",
+    "quotes": "printf '%s|' \"it's\" 'a \"b\"' 'back\\slash' é",
+    "semicolon": "echo one; echo two \\;",
     "newline": "echo one # a comment\necho 'two\nthree'",
     "everything": "name='%n \"a\"'\nprintf '%s\\n' \"${name}\" '$$' \"[$1]\" 'it'\\''s'",
 }
@@ -35,7 +36,7 @@ def run(line):
 
 
 def redirect(script, path):
-    return f"exec >{path}; {script}"
+    return f"exec >{path} && {script}"
 
 
 def build_undo(name, command, after=3):
@@ -57,6 +58,16 @@ def check_systemd_expands():
     print(f"without a file, '${{name}} $$' reaches the shell as {observed!r}")
     if observed != " $\n":
         yield "systemd no longer expands `${name}` and `$$`"
+
+
+def report_reloaded_semicolon():
+    """Print what becomes of a `;` after a reload, which depends on the version of systemd."""
+    unit = f"rke2-undo-{RUN}-reloaded"
+    run(f"systemd-run --quiet --unit={unit} --on-active=600s -- /bin/sh -c 'true; true'")
+    run("systemctl daemon-reload")
+    command = run(f"systemctl show --value -p ExecStart {unit}.service")
+    run(f"systemctl stop {unit}.timer")
+    print(f"without a file, a reload leaves 'true; true' as {command.split(' ; ')[1]}")
 
 
 def check_scripts(directory):
@@ -93,7 +104,10 @@ def check_failed_undo():
     run(undo.arm_request.command)
     wait_for("the undo has failed", f"systemctl is-failed --quiet {undo.unit}.service")
     findings = check_no_leftover_units(parse_leftover_units(run(LIST_UNITS)), NODE)
-    run(f"systemctl reset-failed {undo.unit}.service")
+    if "the timer's undo failed" not in str(findings):
+        yield f"the failure is not reported: {findings}"
+    for line in (line for finding in findings for line in finding.hint.splitlines()):
+        run(line.partition(f"on {NODE.name}: ")[2])
     if remaining := run(LIST_UNITS):
         yield f"these units remain after {findings}:\n{remaining}"
 
@@ -110,6 +124,7 @@ def check_files_are_removed():
 def main():
     directory = run("mktemp -d").strip()
     try:
+        report_reloaded_semicolon()
         problems = [
             *check_systemd_expands(),
             *check_scripts(directory),

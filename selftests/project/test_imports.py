@@ -47,7 +47,7 @@ BELOW = {
     "session": ["restore", "preflight", "discovery", "monitoring", "compat"],
     "api": ["session"],
     "cli": ["session", "lab"],
-    "lab": ["rolls", "restore.action_file"],
+    "lab": ["applylog", "restore.action_file"],
     "machines": ["inventory"],
     "fixtures": ["session", "compat.adapters"],
     "tests": ["restore", "preflight"],

@@ -62,6 +62,9 @@ def test_no_output_has_a_secret(runs, tmp_path, hook):
 def check_run(run, result, outputs, planted):
     """Yield each leak, and each sign that the run did not get as far as the secrets."""
     yield from planted.search(outputs)
+    for name, content in outputs.items():
+        if name.endswith("commands.jsonl") and b"[redacted]" in content:
+            yield f"a command line had a secret, which the lab has redacted in {name}"
     if result.status != run.status:
         yield f"it exited with {result.status}, expected {run.status}:\n{result.text}"
     for label in set(run.quotes.split()) - list_quoted_inputs(outputs):

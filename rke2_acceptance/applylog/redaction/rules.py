@@ -308,6 +308,12 @@ REDACTION_RULES = (
     build_prefix_rule(
         r"(?<!\S)((?:-u|--user|--proxy-user)[ =][\"']?[^\s:\"']{1,128}+:)[^\s\"']++", "-u"
     ),
+    # curl also takes that option at the end of a group, as in `-fsu`, and without a space.
+    build_prefix_rule(
+        r"(\bcurl\b[^\n|;&]{0,512}? -[A-Za-z]{0,12}?[uU] ?[\"']{0,5}+[^\s:\"']{1,128}+:)(?!//)"
+        r"[^\s\"']++",
+        "curl",
+    ),
     # After a template error, kubectl dumps the whole object, including a Secret's data.
     Rule(
         re.compile(r"map\[(?:string|interface ?\{\}|any)\](?:interface ?\{\}|any)\{[^\n]*+"),

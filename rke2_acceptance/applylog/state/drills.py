@@ -9,7 +9,7 @@ are still in place.
 
 An attestation cannot settle an undo. Only a check can: a later run or `--clear-latch` finds the
 cluster healthy, or the drill runs again and passes. `plain_drills` has the stricter rules for a
-user's plain drills.
+user's drills.
 """
 
 import mmap
@@ -37,6 +37,7 @@ SENDING = "sending"
 SUCCESS_OUTCOMES = frozenset({"done", "sent", "ready", "cleared"})
 _TEXT_FIELDS = ("step", "host", "state", "command", "why")
 _STANDARD_FIELDS = {*_TEXT_FIELDS, "gate", "output", "stales"}
+_STEPS_ABOUT_TIMERS = (INSPECTED_AFTERWARDS, milestones.ARMING)
 
 UNDO_SUFFIX = ".undo"  # appended to a drill's id to name the record of its undo
 UNDO_TITLE = "the drill's changes are undone"
@@ -180,8 +181,8 @@ class UnfinishedDrill:
         )
 
     @property
-    def is_plain(self) -> bool:
-        """Return whether this is a user's test that has started without `run_drill`."""
+    def has_raised_alarm(self) -> bool:
+        """Return whether this is a user's drill whose test has started."""
         return milestones.RUNNING_TEST in self._list_field_values("step", state="sending")
 
     @property
@@ -213,6 +214,9 @@ class UnfinishedDrill:
     @property
     def recovered(self) -> bool:
         """Return whether the cluster's recovery was logged, so that only the lock may remain."""
+        if self.has_raised_alarm:
+            # Its test can go on after a recovery, and can call `run_drill` again.
+            return self.steps[-1].fields.get("step") == milestones.SETTLED
         return any(_marks_drill_end(line) for line in self.steps)
 
     @property
@@ -275,8 +279,8 @@ def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
     return [
         drill
         for drill in drills
-        # After a plain drill, all that a later run can check is whether its lock was left.
-        if ((drill.made_changes and not drill.is_plain) or not drill.run_ended)
+        # After a user's drill, all that a later run can check is whether its lock was left.
+        if ((drill.made_changes and not drill.has_raised_alarm) or not drill.run_ended)
         and not any(check.fields.get("state") == "done" for check in drill.checks)
     ]
 
@@ -382,9 +386,12 @@ class UndoTracker:
     Attributes:
         running_drills: The drills whose undo is not due yet. The log does not show that, so the
             code that displays the current state fills it in.
+        failed_timers: For each drill whose timer has failed to undo it, the lines that say so and
+            what to do, as a later run logged them.
     """
 
     running_drills: Sequence[RunningDrill] = ()
+    failed_timers: dict[str, list[str]] = field(default_factory=dict)
     _locks: LeftoverLocks | None = None
     _failed: dict[str, GateRecord] = field(default_factory=dict)
     _steps: dict[str, list[LogLine]] = field(default_factory=dict)
@@ -396,6 +403,9 @@ class UndoTracker:
         """Update the state with the next line, its gate record if any, and the current identity."""
         get_field = line.fields.get
         self._track_locks(line)
+        if line.kind is LineKind.STEP and get_field("step") in _STEPS_ABOUT_TIMERS:
+            advice = map(str, list_or_empty(get_field("failed_timers")))
+            self.failed_timers[str(get_field("gate"))] = list(map(to_single_line, advice))
         if record:
             self._add_verdict(record, line, identity)
         elif line.kind is LineKind.LATCH and get_field("whole") is True:
@@ -427,15 +437,6 @@ class UndoTracker:
     def failed(self) -> tuple[GateRecord, ...]:
         """Return the logged records of the undos that failed or were inconclusive."""
         return tuple(self._failed.values())
-
-    @property
-    def failed_of_users(self) -> tuple[GateRecord, ...]:
-        """Return the failed undos of a user's drills, which no check of the suite can settle."""
-        return tuple(
-            undo
-            for undo in self.failed
-            if not gates.is_built_in(undo.gate.removesuffix(UNDO_SUFFIX))
-        )
 
     @property
     def unconfirmed(self) -> tuple[GateRecord, ...]:
@@ -499,7 +500,7 @@ class UndoTracker:
 
     def _is_open(self, drill: UnfinishedDrill) -> bool:
         """Return whether the drill made changes that nothing in the log shows to be undone."""
-        if drill.is_plain:
+        if drill.has_raised_alarm:
             return False  # `AlarmTracker` reports it.
         verdict_seq = self._verdict_seqs_by_run.get(drill.run, {}).get(drill.gate, 0)
         # A drill's verdict settles it, unless it is frozen or its run was killed before it could

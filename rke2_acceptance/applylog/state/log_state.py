@@ -30,7 +30,12 @@ from rke2_acceptance.applylog.record import (
 )
 from rke2_acceptance.applylog.restore import OPEN_RESTORE
 from rke2_acceptance.applylog.state import checkpoint, history
-from rke2_acceptance.applylog.state.drills import SUCCESS_OUTCOMES, UndoTracker, parse_steps
+from rke2_acceptance.applylog.state.drills import (
+    SUCCESS_OUTCOMES,
+    UNDO_SUFFIX,
+    UndoTracker,
+    parse_steps,
+)
 from rke2_acceptance.applylog.state.plain_drills import AlarmTracker
 from rke2_acceptance.applylog.state.restores import RestoreHistory
 from rke2_acceptance.applylog.state.rolls import RollHistory
@@ -344,7 +349,19 @@ class LogState:
     def open_undos(self) -> tuple[GateRecord, ...]:
         """Return the records of all open undos, worst first."""
         tracker = self.undo_tracker
-        return tracker.frozen + tracker.failed + self.alarms.undos + tracker.unconfirmed
+        # The record of a failed undo says more than the alarm of the same drill.
+        failed = {undo.gate for undo in tracker.failed}
+        alarms = tuple(undo for undo in self.alarms.undos if undo.gate not in failed)
+        return tracker.frozen + tracker.failed + alarms + tracker.unconfirmed
+
+    @property
+    def open_undos_of_users(self) -> tuple[GateRecord, ...]:
+        """Return the open undos of users' drills, including those that an older release logged."""
+        return tuple(
+            undo
+            for undo in self.open_undos
+            if not gates.is_built_in(undo.gate.removesuffix(UNDO_SUFFIX))
+        )
 
 
 class LogReader:

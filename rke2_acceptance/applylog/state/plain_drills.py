@@ -1,8 +1,8 @@
-"""Tracks a user's plain drills that have started and have not passed.
+"""Tracks the alarm that every drill of a user raises before it starts.
 
-A plain drill makes its changes without `run_drill`, so the suite cannot know what they are, and
-no check of the cluster can show that they are undone. Only a PASS of the same drill on the same
-host, or a person's `--clear-latch`, ends its alarm.
+No check of the cluster can show that the changes of such a drill are undone, so a later run never
+ends its alarm. The drill's own run does, if it passes or has left nothing, and so does a person's
+`--clear-latch`.
 """
 
 from dataclasses import dataclass, field
@@ -18,7 +18,7 @@ from rke2_acceptance.queries.milestones import RUNNING_TEST
 
 @dataclass(slots=True)
 class DrillAlarm:
-    """The latest attempt at a plain drill on one host, which has not passed.
+    """The latest attempt at a user's drill on one host, whose changes may remain.
 
     Attributes:
         gate: The id of the gate or the custom check.

@@ -7,6 +7,7 @@ restore worked.
 from __future__ import annotations
 
 import re
+import shlex
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -42,6 +43,7 @@ from rke2_acceptance.queries.query import DryRunClient, Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
     ParseError,
+    excerpt,
     parse_stdout,
     require_executed,
     require_success,
@@ -345,7 +347,13 @@ def _find_snapshot_path(context: DrillContext, snapshot: SnapshotName, marker: M
         snapshots.check_snapshot_listed(entries, snapshot)
         + check_taken_after_marker(snapshot, marker)
     )
-    return next(entry.path for entry in entries if entry.name == snapshot.name and entry.path)
+    path = next(entry.path for entry in entries if entry.name == snapshot.name and entry.path)
+    # The path becomes a word of the reset's command, which both systemd and a shell interpret.
+    if shlex.quote(path) != path:
+        observed = f"the snapshot's path {excerpt(path)} has a character that a shell interprets"
+        hint = Fix("set `etcd-snapshot-dir` to a plain path")
+        raise InconclusiveError(Finding(observed, where=snapshot.node, hint=hint))
+    return path
 
 
 def _verify_and_get_size(context: DrillContext, path: str) -> int:

@@ -130,6 +130,11 @@ class DrillManager:
             self._locks = DrillLocks(run.cluster, run.client, owner)
         return self._locks
 
+    @property
+    def has_seen_latch(self) -> bool:
+        """Return whether the latch was set when the latest drill was admitted."""
+        return "latch" in self._flags
+
     def is_in_scope(self, gate: Gate) -> bool:
         """Return whether this run's authorization covers the gate."""
         return bool(self.authorized_by) and gate.id in self.scope
@@ -145,11 +150,13 @@ class DrillManager:
             NotRunError: BLOCKED, because one of them is set or they cannot be read.
         """
         log = self.run.ledger.read()
-        blocking = [
-            undo.gate.removesuffix(UNDO_SUFFIX) for undo in log.undo_tracker.failed_of_users
-        ]
-        if drill_key not in log.alarms.by_key:
-            blocking += log.alarms.by_key
+        blocking = []
+        for undo in log.open_undos_of_users:
+            alarm = log.alarms.find_for_undo(undo)
+            if alarm is None:
+                blocking.append(undo.gate.removesuffix(UNDO_SUFFIX))
+            elif drill_key not in log.alarms.by_key:
+                blocking.append(alarm.key)
         if blocking:
             finding = Finding(
                 f"the drill {blocking[0]} has started and has not passed, so drills are locked",
@@ -275,6 +282,8 @@ class DrillManager:
             list_ssh_addresses=run.client.bastion.list_ssh_addresses,
             show_line=lambda line: progress.show_step(build_display_fields(line)),
         )
+        if run.drill_activity:
+            run.drill_activity.context = context
         has_vip = run.cluster.network.vip is not None
         progress = DrillProgress(run.live, lambda: context.interrupt_message, has_vip)
         self.progress = progress

@@ -45,7 +45,7 @@ def pytest_runtest_makereport(
     else:
         reason = subprocesses.hide_in_message(_format_skip_reason(error, xfail_reason), error)
         allowed = item.config.option.rke2_allow_skips and item.stash[CUSTOM_CHECK].deferrable
-        _set_error(call, SkippedError(reason, allowed=allowed))
+        _set_error(call, SkippedError(reason, allowed=allowed, has_failed=xfail_reason is not None))
         report.longrepr = (str(item.path), 0, reason)
     return report
 

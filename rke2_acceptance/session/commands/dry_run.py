@@ -226,6 +226,11 @@ class _PlanBuilder:
             batches[get_gate_key(item)] = self._flush_requests()
         return batches
 
+    def _plan_end_of_alarm(self) -> None:
+        """Plan the removal of the latch that a user's drill has set before it started."""
+        self._locks.read_flag("latch")
+        self._locks.clear_latch()
+
     def _plan_gate(self, gate: Gate, item: pytest.Item, batch: list[Request]) -> PlanSection:
         """Dry-run one gate's test and add the requests that it would send to the plan."""
         requests = list_gate_requests(gate, get_node(item), self._cluster)
@@ -240,11 +245,11 @@ class _PlanBuilder:
             self._locks.require_no_latch_or_stop()
         if gate.is_declared:
             self._client.add_note(_describe_declared_gate(gate))
-            if is_plain_drill(item):
+            if gate.drill:
                 self._locks.lock()
                 self._locks.set_drill_latch(get_gate_key(item), "<run>")
-                self._locks.read_flag("latch")
-                self._locks.clear_latch()
+            if is_plain_drill(item):
+                self._plan_end_of_alarm()
             if is_plain_drill(item) or not (gate.drill or gate.creates):
                 # A user's test could contact or change anything without the suite's fixtures.
                 entries = self._client.pop_entries()
@@ -254,6 +259,8 @@ class _PlanBuilder:
         is_complete = (
             self._dry_run_test(gate, cast("pytest.Function", item)) or not gate.needs_authorization
         )
+        if gate.is_declared and gate.drill:
+            self._plan_end_of_alarm()
         # The empty results may have ended the test before it made all of its queries.
         for query, args in list_gate_queries(gate, get_node(item), self._cluster):
             getattr(query.owner(self._cluster, self._client), query.name)(*args)

@@ -29,7 +29,7 @@ from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import format_cause_lines, format_notes, summarize_finding
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.drills.step import build_unit_cleanup_requests, format_step_unit_glob
-from rke2_acceptance.drills.units import DrillUnits
+from rke2_acceptance.drills.units import DrillUnits, check_no_failed_undo
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.commands import KUBECTL
@@ -42,7 +42,7 @@ from rke2_acceptance.queries.findings import (
     split_into_findings,
 )
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
+from rke2_acceptance.queries.milestones import ARMING, INSPECTED_AFTERWARDS
 from rke2_acceptance.queries.results import value_or_unknown
 from rke2_acceptance.report.drill_advice import build_unlock_options, describe_leftover
 from rke2_acceptance.session.leftovers.objects import may_be_running
@@ -51,6 +51,7 @@ from rke2_acceptance.workstation.installation import COMMAND
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
+    from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.drills import UnfinishedDrill
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
@@ -247,6 +248,10 @@ class _LeftoverFinding(Finding):
     """A leftover unit or flag. It is shown with its details, which identify its owner."""
 
 
+class _FailedTimerFinding(Finding):
+    """An undo that has failed when its timer ran it, so that waiting no longer helps."""
+
+
 class _LockFinding(_LeftoverFinding):
     """The lock of a dead run. It blocks further drills and does not affect the cluster."""
 
@@ -268,15 +273,14 @@ def recover_unfinished_drills(run: RunState) -> None:
     for drill in list_abandoned_drills(run):
         if drill.installed_start_guard and not drill.recovered:
             run.notes += _recover_aborted_restore(create_undo_context(run, drill), drill)
-    # Healthy servers say nothing about what these drills have changed.
-    log = run.ledger.read()
-    own_undos = (*log.alarms.undos, *log.undo_tracker.failed_of_users)
-    own_ids = dict.fromkeys(undo.gate.removesuffix(UNDO_SUFFIX) for undo in own_undos)
-    run.notes += map(_format_own_changes_reminder, own_ids)
-    drills = [drill for drill in list_abandoned_drills(run) if drill.gate not in own_ids]
-    if own_ids:
-        # Their latch would be taken for a harmless leftover of an older plain drill.
-        drills = [drill for drill in drills if not drill.is_plain]
+    # Healthy servers say nothing about what a user's drill has changed.
+    own_undos = run.ledger.read().open_undos_of_users
+    for undo in {undo.gate: undo for undo in own_undos}.values():
+        _report_alarm(run, undo)
+    drills = list_abandoned_drills(run)
+    if own_undos:
+        # The alarm's latch would be taken for a harmless leftover of another drill of a user.
+        drills = [drill for drill in drills if gates.is_built_in(drill.gate)]
     if not drills:
         return
     targets = [(drill, _find_target_worker(drill, run.cluster)) for drill in drills]
@@ -305,12 +309,40 @@ def recover_unfinished_drills(run: RunState) -> None:
         _report_locks(run, drills, observations)
     else:
         _report_cluster(run, drills, state, observations)
-    run.notes += (
-        _format_own_changes_reminder(drill.gate)
-        for drill in drills
-        if _has_own_changes(drill) and not drill.is_plain
-    )
     run.client.clear_cache()
+
+
+def _report_alarm(run: RunState, undo: GateRecord) -> None:
+    """Remind the operator of a user's drill, and log whether one of its timers has failed."""
+    gate_id = undo.gate.removesuffix(UNDO_SUFFIX)
+    gate = gates.find_gate(gate_id)
+    location = f"; its test is at {gate.declared_at}" if gate else ""
+    run.notes.append(f"check yourself what {gate_id} may have left{location}")
+    log = run.ledger.read()
+    hosts = [
+        line.fields.get("host")
+        for line in log.lines
+        if (line.fields.get("step"), line.fields.get("gate")) == (ARMING, gate_id)
+    ]
+    units = DrillUnits(run.cluster, run.client)
+    try:
+        advice = _describe_failed_timers(
+            finding
+            for node in run.cluster.nodes
+            if node.name in hosts
+            for finding in check_no_failed_undo(units.leftovers(node), node)
+        )
+    except InconclusiveError as error:
+        run.notes += format_notes(f"the undo timer of {gate_id} could not be checked", error)
+        return
+    if advice != log.undo_tracker.failed_timers.get(gate_id, []):
+        fields = {"gate": gate_id, "of": undo.run, "failed_timers": advice}
+        run.log_step(INSPECTED_AFTERWARDS, state="failed" if advice else "unknown", **fields)
+
+
+def _describe_failed_timers(findings: Iterable[Finding]) -> list[str]:
+    """Return the lines that say which timers have failed to undo a drill, and what to do."""
+    return [line for finding in findings for line in (finding.observed, *finding.hint.splitlines())]
 
 
 def _record_check(run: RunState, drill: UnfinishedDrill, **fields: object) -> None:
@@ -358,9 +390,15 @@ def _report_cluster(
     )
     lines = dict.fromkeys(chain.from_iterable(details))
     headlines = list(map(summarize_finding, problems[:_MAX_PROBLEMS])) if state != "done" else []
+    timers = _describe_failed_timers(
+        observation for observation in observations if isinstance(observation, _FailedTimerFinding)
+    )
+    fields = {"problems": headlines}
+    if timers and not restoring:
+        fields["failed_timers"] = timers
     for drill in drills:
         steps = list(_suggest_next_steps(drill, run.cluster)) if state != "done" else []
-        _record_check(run, drill, state=state, now=observations, next=steps, problems=headlines)
+        _record_check(run, drill, state=state, now=observations, next=steps, **fields)
         run.notes += format_notes(str(drill), *lines, hint=[*steps, *advice])
 
 
@@ -383,18 +421,6 @@ def _format_recovered_message(workers: Sequence[Node]) -> str:
     """Return the message that the cluster and the given workers recovered from a drill."""
     names = " and ".join(node.name for node in workers)
     return f"{names} schedulable and Ready, {_RECOVERED_MESSAGE}" if workers else _RECOVERED_MESSAGE
-
-
-def _has_own_changes(drill: UnfinishedDrill) -> bool:
-    """Return whether the drill is a user's own, and may have left changes behind."""
-    return not gates.is_built_in(drill.gate) and drill.made_changes and not drill.recovered
-
-
-def _format_own_changes_reminder(gate_id: str) -> str:
-    """Return a reminder that the suite does not know what a user's drill has changed."""
-    gate = gates.find_gate(gate_id)
-    location = f"; its test is at {gate.declared_at}" if gate else ""
-    return f"check yourself what {gate_id} may have left{location}"
 
 
 def _suggest_secret_check(drill: UnfinishedDrill) -> Iterator[str]:
@@ -422,7 +448,7 @@ def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[st
     elif drill.installed_start_guard:
         yield Fix("the databases are untouched; if a server is stopped, start it as follows:")
         yield from map(Fix, format_manual_unseal_hint(cluster, drill.run).splitlines())
-    elif worker is None and drill.made_changes and not _has_own_changes(drill):
+    elif worker is None and drill.made_changes and gates.is_built_in(drill.gate):
         yield Fix("the databases are untouched: it is safe to unmask and start the services")
 
 
@@ -495,6 +521,8 @@ def _check_worker_available(heartbeat: NodeHeartbeat, node: Node) -> Findings:
 def _check_no_drill_units(units: DrillUnits, node: Node) -> Iterator[str]:
     """Yield a finding if the node has units of any drill."""
     if leftovers := units.leftovers(node):
+        for failure in check_no_failed_undo(leftovers, node):
+            yield _FailedTimerFinding(failure.observed, where=node.name, hint=failure.hint)
         hint = Diagnose(
             f"on {node.name}: `systemctl list-units --all 'rke2-undo-*' 'rke2-drill-*'`"
         )

@@ -12,13 +12,19 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.milestones import LOCKING, RUNNING_TEST, SETTLED
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
+from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
+from rke2_acceptance.session.outcomes import SkippedError
 from rke2_acceptance.session.own_gates import inspection
+from rke2_acceptance.transport.errors import do_nothing
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
+
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 
@@ -63,15 +69,28 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
             attempt.facts[DIGEST_FACT] = gate.code_digest
         inspection.require_body(item)
     if attempt.drill_admitted and gate.is_user_code:
-        if not uses_suite_fixture(item, "drill_context"):
-            _start_plain_drill(item, run, attempt)
-        elif get_logged_key(item) not in run.ledger.read().alarms.by_key:
-            # `run_drill` logs its own steps. It matters here only if it replaces a plain test.
-            return
+        _start_drill(item, run, attempt)
         item.stash[_STARTED_DRILL] = attempt
 
 
-def _start_plain_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """Keep a drill that has `drill_context` from passing without a fault, or with one left."""
+    yield
+    run = get_run(item)
+    activity = run.drill_activity if run else None
+    if activity is None or activity.context is None:
+        return
+    if activity.awaits_recovery:
+        hint = Fix("do not catch the errors of `run_drill`")
+        raise InconclusiveError(Finding("the test ignored that a fault was not undone", hint=hint))
+    if not (activity.has_logged_step or activity.has_own_changes):
+        observed = "the test takes `drill_context`, but it ran no drill and sent no change"
+        hint = Fix("call `run_drill(drill, watch)`, or `pytest.skip` if there is nothing to do")
+        raise InconclusiveError(Finding(observed, hint=hint))
+
+
+def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     """Take the lock, and raise the alarm in advance, so that it stands however the run ends."""
     log = partial(run.log_step, gate=attempt.gate.id)
     locks = run.drills.locks
@@ -82,28 +101,54 @@ def _start_plain_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
         attempt.skip(Verdict.BLOCKED, str(refusal))
     if not log(LOCKING, state="done", host=run.cluster.admin_host):
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)
-    locks.set_drill_latch(get_logged_key(item), run.ledger.run)
+    key = get_logged_key(item)
+    is_repeat = run.drills.has_seen_latch or key in run.ledger.read().alarms.by_key
+    locks.set_drill_latch(key, run.ledger.run)
     if not log(RUNNING_TEST, state="sending", host=_get_host(attempt)):
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)
     run.client.pop_evidence()
+    run.drill_activity = DrillActivity(is_repeat)
+    run.client.on_send = run.drill_activity.record_requests
 
 
 def finish_drill(item: pytest.Item, run: Run) -> None:
-    """Log the end of a plain drill, and end its alarm if it has passed, including its teardown."""
+    """Log the end of a user's drill, and end its alarm if it has passed or has left nothing."""
     attempt = item.stash.get(_STARTED_DRILL, None)
-    if attempt is None:
+    activity = run.drill_activity
+    if attempt is None or activity is None:
         return
+    run.drill_activity = None
+    run.client.on_send = do_nothing
     gate = attempt.gate
     # Later gates must not be judged by what was read before the drill.
     run.client.clear_cache()
     passed = {key for key, verdict in run.verdicts.items() if verdict is Verdict.PASS}
-    state = "done" if attempt.key in passed else "failed"
-    if not run.log_step(RUNNING_TEST, gate=gate.id, state=state, host=_get_host(attempt)):
+    # Any other test that fails may have changed something in a way that the suite cannot see.
+    has_context = activity.context is not None or uses_suite_fixture(item, "drill_context")
+    has_left_nothing = (has_context or _was_skipped(attempt)) and not activity.may_have_left_changes
+    if attempt.key in passed and not activity.awaits_recovery:
+        outcome = {"state": "done"}
+    elif has_left_nothing:
+        outcome = {"state": "done", "why": "it did not pass, but none of its changes remain"}
+    else:
+        outcome = {"state": "failed"}
+    if not run.log_step(RUNNING_TEST, gate=gate.id, host=_get_host(attempt), **outcome):
         return
-    if attempt.key in passed:
+    if outcome["state"] == "done":
         _clear_latch(item, run)
     if all(key in passed for other, _, key in run.selected if other.id == gate.id):
         run.log_step(SETTLED, gate=gate.id, state="done")
+
+
+def _was_skipped(attempt: GateAttempt) -> bool:
+    """Return whether the test or a fixture has skipped or deferred it, and nothing has failed."""
+    if not attempt.errors or "teardown" in attempt.errors:
+        return False
+    return all(
+        isinstance(error, pytest.skip.Exception)
+        or (isinstance(error, SkippedError) and not error.has_failed)
+        for error in attempt.errors.values()
+    )
 
 
 def _clear_latch(item: pytest.Item, run: Run) -> None:
@@ -114,7 +159,9 @@ def _clear_latch(item: pytest.Item, run: Run) -> None:
         if locks.is_latch_of_drill(key):
             locks.clear_latch()
     except InconclusiveError as error:
-        run.add_note(f"{key} passed, but its latch remains; clear it with --clear-latch: {error}")
+        run.add_note(
+            f"{key} has ended, but its latch remains; clear it with --clear-latch: {error}"
+        )
     finally:
         run.client.pop_evidence()
 

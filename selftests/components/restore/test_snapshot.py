@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import UTC, datetime
 from ipaddress import IPv4Address
+from unittest.mock import Mock
 
 import pytest
 
@@ -25,6 +26,7 @@ from rke2_acceptance.components.etcd.snapshots import (
     check_snapshot_saved,
     parse_save_output,
 )
+from rke2_acceptance.components.restore import snapshot as restore_snapshot
 from rke2_acceptance.components.restore.snapshot import (
     Marker,
     check_taken_after_marker,
@@ -248,3 +250,14 @@ def test_snapshot_also_saved_to_s3_counts_once():
     reply = Reply(stderr='level=info msg="Snapshot pre-rke-cp01-1788059400 saved."\n' * 2)
     output = build_result(HostCommand("rke-cp01", "save", 1), reply)
     assert parse_save_output(output, "rke-cp01", "pre").names == ("pre-rke-cp01-1788059400",)
+
+
+@pytest.mark.parametrize("directory", ["${name}", "a b", "a;b"])
+def test_a_path_that_the_reset_would_not_get_unchanged_is_refused(directory, monkeypatch):
+    queries = Mock()
+    location = f"file:///var/lib/rancher/rke2/{directory}/{NAME}"
+    queries.return_value.on_node.refresh.return_value = [row(location=location)]
+    monkeypatch.setattr(restore_snapshot, "Snapshots", queries)
+    marker = Marker("m", "u", datetime.fromtimestamp(SNAPSHOT.timestamp, UTC), "r")
+    with pytest.raises(InconclusiveError, match="a character that a shell interprets"):
+        restore_snapshot._find_snapshot_path(Mock(), SNAPSHOT, marker)

@@ -7,6 +7,7 @@ test raises its limit.
 
 import json
 import re
+import shlex
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -199,7 +200,11 @@ class Hosts(World):
             is_timer = "--on-active" in command
             name = f"{started[1]}.{'timer' if is_timer else 'service'}"
             self.units[host, name] = WAITING if is_timer else FINISHED
-            self.add_event("arm" if is_timer else started[2])
+            argv = started[2]
+            if argv.endswith(f"/{started[1]}.sh"):
+                # The file's text is the argument after `sudo -n sh -c STORE sh`.
+                argv = shlex.split(command)[6].split("; ", 2)[-1]
+            self.add_event("arm" if is_timer else argv.splitlines()[0])
             return Reply()
         words = command.removeprefix("sudo -n ").replace("'", "").split()
         states = {name: state for (owner, name), state in self.units.items() if owner == host}

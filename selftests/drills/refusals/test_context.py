@@ -251,7 +251,7 @@ def test_an_undo_is_not_disarmed_while_one_of_its_units_exists(hosts, context, d
 
 def test_the_timer_stops_the_steps_before_it_undoes_them(drill):
     undo = replace(drill.undo(), after=89.5)
-    script = 'systemctl --no-block stop "rke2-drill-me-X-1-*"; systemctl --no-block start example'
+    script = 'stop "rke2-drill-me-X-1-*" || true && systemctl --no-block start example'
     assert undo.arm_request.host == TARGET
     assert script in undo.arm_request.command
     assert "--on-active=90s --timer-property=AccuracySec=1s" in undo.arm_request.command

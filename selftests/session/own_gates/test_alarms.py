@@ -9,13 +9,21 @@ import pytest
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.declarations import DIGEST_FACT, describe_changed_code
 from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.drills.step import format_id_for_unit, format_step_unit_name
 from rke2_acceptance.drills.units import build_transient_unit_request
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedure.declarations import Declarations, GateDeclaration, PhaseDeclaration
-from rke2_acceptance.queries.milestones import BEGIN, INSPECTED_AFTERWARDS, LOCKING, RUNNING_TEST
+from rke2_acceptance.queries.milestones import (
+    BEGIN,
+    INSPECTED_AFTERWARDS,
+    LOCKING,
+    RECOVERED,
+    RUNNING_TEST,
+)
 from rke2_acceptance.report.advice import get_next_step
+from rke2_acceptance.report.drill_advice import list_undo_steps
 from rke2_acceptance.session.arguments.invocation import FIXTURES_PACKAGE
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.outcomes import NotRunError
@@ -149,21 +157,47 @@ def start_with_run_drill(story, host):
     return story
 
 
-@pytest.mark.parametrize("is_plain", [True, False], ids=["plain", "failed undo"])
-def test_a_later_run_does_not_declare_the_drill_undone(story, recover, is_plain):
-    if is_plain:
+@pytest.mark.parametrize("state", ["alarm", "failed undo", "killed under an older release"])
+def test_a_later_run_does_not_declare_the_drill_undone(story, recover, state):
+    if state == "alarm":
         start(story)
     else:
-        start_with_run_drill(story, "rke-cp01").decide("shop.1.undo", "FAIL")
+        start_with_run_drill(story, runbook_cluster().workers[0].name)
+    if state == "failed undo":
+        story.decide("shop.1.undo", "FAIL")
     run = recover()
     run.log_step.assert_not_called()
+    unfinished_drills.undo_worker_drill.assert_not_called()
     assert run.notes == ["check yourself what shop.1 may have left; its test is at test_a.py:2"]
+    assert "--clear-latch=" in get_advice(story)
+    with pytest.raises(NotRunError, match=r"BLOCKED: the drill shop\.1 has started"):
+        build_manager_with_log(story).require_no_latch("shop.2")
 
 
 def test_a_killed_drill_on_an_agent_keeps_its_own_undo_timer(story, recover):
-    start_with_run_drill(story, runbook_cluster().workers[0].name)
+    start_with_run_drill(start(story), runbook_cluster().workers[0].name)
+    story.add(LineKind.LATCH, state="cleared", whole=True)
     recover().log_step.assert_called_once()
     unfinished_drills.undo_worker_drill.assert_not_called()
+
+
+def test_a_failed_undo_and_the_alarm_of_its_drill_are_one_problem(story):
+    start(story).decide("shop.1.undo", "FAIL")
+    assert [undo.verdict for undo in story.log.open_undos] == ["FAIL"]
+    with pytest.raises(NotRunError):
+        build_manager_with_log(story).require_no_latch("shop.1")
+
+
+def test_a_drill_is_still_running_after_the_undo_of_its_first_fault(story):
+    start(story).add(LineKind.STEP, gate="shop.1", step=RECOVERED, state="done")
+    assert not find_unfinished_drills(story.lines)[0].recovered
+
+
+def test_the_advice_begins_with_a_timer_whose_undo_has_failed(story):
+    check = {"gate": "shop.1", "step": INSPECTED_AFTERWARDS, "state": "failed", "of": "one"}
+    start(story).add(LineKind.STEP, "later", **check, failed_timers=["the timer's undo failed"])
+    log = story.log
+    assert list_undo_steps(log.open_undos[0], log, lambda *_: "")[0] == "the timer's undo failed"
 
 
 def test_a_test_that_is_not_a_drill_gets_no_drill_context():

@@ -42,7 +42,8 @@ def test_a_drill_that_is_done_is_a_dated_skip_without_a_new_verdict(reports):
     junit = reports / "junit.xml"
     result = lab(reports, "-m", "gate_c and not destructive", f"--junitxml={junit}")
     assert result.status == 0, result.text
-    assert "PHASE C: 6 of 6" in result.text
+    assert "PHASE C: 6 of 8 gates PASS" in result.text
+    assert ", 2 NOT DUE." in result.text
     assert drills_not_due(reports) == ["C.5", "C.6"]
     assert verdicts(reports).keys().isdisjoint({"C.5", "C.6"})
     skips = [skip.get("message") for skip in ET.parse(junit).iter("skipped")]

@@ -61,15 +61,20 @@ def get_node_name(member: EtcdMember) -> str:
 
 def list_strangers(attempt: Attempt, observation: Observation) -> list[EtcdMember]:
     """Return the members that the inventory lacks. One may have the address of a lost server."""
-    started = {state.name for state in observation.list_marked(attempt.id, "started")}
-    return [
-        member
-        for member in list_members(attempt, observation) or ()
-        if member.node not in started
+    listed = list_members(attempt, observation) or ()
+    started = observation.list_marked(attempt.id, "started")
+    names = {state.name for state in started if state.node.runs_etcd}
+    is_server_joining = bool(names - {member.node for member in listed})
+    strangers = []
+    for member in listed:
+        # Until a member has published its name, its address may match no node of the inventory.
+        if member.node in names or (is_server_joining and not (member.name or member.node)):
+            continue
         # Old releases of RKE2 used only the first label of the host's name.
-        if not member.node
-        or get_node_name(member) not in {"", member.node, member.node.partition(".")[0]}
-    ]
+        own_names = {"", member.node, member.node.partition(".")[0]}
+        if not member.node or get_node_name(member) not in own_names:
+            strangers.append(member)
+    return strangers
 
 
 def _get_old_member_id(attempt: Attempt, name: str) -> int | None:
@@ -83,9 +88,11 @@ def check_not_overwritten(attempt: Attempt, observation: Observation) -> Iterato
     `reused_ids.py` explains how that happens. Their database has the server's earlier name, until
     its etcd restarts. It also has the IDs of the old members, which no join gives out again.
     """
-    members = list_members(attempt, observation) or ()
     signs = []
     for first in observation.list_marked(attempt.id, "reset"):
+        if "started" not in first.markers:
+            continue
+        members = first.members or observation.recorded_members
         peers = [member for member in members if member.node != first.name]
         signs += [
             f"etcd lists {peer.node} with the member ID that it had before the reset"
@@ -95,7 +102,8 @@ def check_not_overwritten(attempt: Attempt, observation: Observation) -> Iterato
         signs += [
             f"etcd lists it as {member.name}, but the reset named it {first.member_name}"
             for member in members
-            if peers and member.node == first.name and first.member_name not in {"", member.name}
+            if peers and member.name and member.node == first.name
+            if first.member_name not in {"", member.name}
         ]
     if signs or attempt.is_overwritten:
         yield Finding(
@@ -219,7 +227,7 @@ def _check_members(attempt: Attempt, observation: Observation) -> Iterator[Findi
         is_read = member.node in {*observation.nodes, *observation.off_servers}
         if member in strangers:
             yield _describe_stranger(attempt, member)
-        elif member.node in confirmed or (is_old_cluster and (is_silent or is_read)):
+        elif member.node in {"", *confirmed} or (is_old_cluster and (is_silent or is_read)):
             continue
         elif is_read:
             yield _describe_missing_evidence(attempt, member)

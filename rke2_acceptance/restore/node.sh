@@ -590,10 +590,8 @@ fi
 [ "$HOLDS_LOCK" ] || exec env HOLDS_LOCK=1 flock -o -w 60 -E 77 "$STATE_DIR/lock" sh "$SCRIPT" "$@"
 shift
 "$FUNCTION" "$@" || exit
-if echo "$STEP" | grep -qxE "reset|start|start-again|restart|restart-again"; then
-    echo "$NODE: $STEP has begun, and \`restore next\` waits for its result" >&2
-elif [ "$STEP" = keep-cluster ]; then
-    echo "$NODE: $STEP has begun, and \`restore abandon\` waits for its result" >&2
+if echo "$STEP" | grep -qxE "reset|start|start-again|restart|restart-again|keep-cluster"; then
+    echo "$NODE: $STEP has begun, and the next step waits for its result" >&2
 else
     echo "$NODE: $STEP done" >&2
 fi

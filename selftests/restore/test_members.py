@@ -140,6 +140,12 @@ def test_a_wait_names_the_member_that_does_not_answer():
     assert decision.reason == "etcd does not answer on b, and may have no quorum"
 
 
+def test_a_started_server_whose_member_has_no_name_yet_is_waited_for():
+    peer = build_newcomer("b", "record", "started", record=AttemptRecord("one"))
+    observation = observe(build_first(EtcdMember(3, "", "", is_learner=True)), peer)
+    assert isinstance(choose_next(CLUSTER, build_attempt(off={}), observation), Wait)
+
+
 def test_a_member_belongs_to_the_node_with_its_name_rather_than_its_address():
     record = RecordedMember(id=1, name="cp-4-0123abcd", peer_urls=("https://192.0.2.13:2380",))
     member = build_member(CLUSTER, record)

@@ -407,9 +407,12 @@ class Screen:
         if self._verbose:
             gate_ids = {gate.id for gate, _, _ in run.selected}
             selected = format_count(len(gate_ids), describe_selection(gate_ids)[1])
-            verdicts: list[str] = [record.verdict for record in list_worst_records(run.records)]
+            records = list_worst_records(run.records)
+            verdicts: list[str] = [record.verdict for record in records if not is_left_out(record)]
+            left_out = len(records) - len(verdicts)
             verdicts += (NOT_DUE for _ in {key.partition("[")[0] for key in run.not_due})
-            yield f"{selected} selected: {format_verdict_counts(verdicts)}"
+            counts = [format_verdict_counts(verdicts), f"{left_out} left out" if left_out else ""]
+            yield f"{selected} selected: {', '.join(filter(None, counts))}"
             for last in summary.log.lines[-1:]:
                 yield f"log: {run.ledger.path} (line {last.seq}, {last.hash[:16]}…)"
         if worst.records and len(blocked) < len(run.records):

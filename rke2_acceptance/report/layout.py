@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.messages.text import get_terminal_width, shorten
@@ -158,5 +159,11 @@ def format_cards(
         lines = [line for card in cards[:max_cards] for line in format_card(card, max_rows)]
         lines += headlines
         if len(lines) <= max_lines:
-            break
+            return lines
+    # The cause of a gate's failure can do without its effects, which the report still has.
+    if len(cards) == 1 and "effects" in cards[0].rows and not cards[0].is_health:
+        rows = dict(cards[0].rows)
+        for label in ("effects", "since", "examined"):
+            if len(lines) > max_lines and rows.pop(label, None):
+                lines = list(format_card(replace(cards[0], rows=rows), max_rows))
     return lines

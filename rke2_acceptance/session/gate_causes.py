@@ -15,7 +15,7 @@ from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.health.examination.examine import examine_nodes
-from rke2_acceptance.health.examination.gate_causes import Causes, query_causes
+from rke2_acceptance.health.examination.gate_causes import MAX_WORKERS, Causes, query_causes
 from rke2_acceptance.health.repair_filter import filter_findings
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.context import Context
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 
 _MAX_AGE_SECONDS: Final = 15.0
 """Gates that fail at once share one measurement. After a gate has waited, it is taken again."""
-_MAX_WORKERS: Final = 10
 _HOST_CAUSES: Final = frozenset(
     {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED}
 )
@@ -122,10 +121,8 @@ class CauseFinder:
         cluster = run.cluster
         names = {name for finding in findings for name in _list_subjects(cluster, finding)}
         named = [node for node in cluster.workers if node.name in names]
-        workers = list(dict.fromkeys([*named, *cluster.workers]))[:_MAX_WORKERS]
         has_api_access = run.graph.rules.has_api_access(attempt.gate.phase)
-        # The pods that later gates are about may run on any worker.
-        nodes = [*cluster.control_planes, *(workers if named or has_api_access else ())]
+        nodes = [*cluster.control_planes, *named[:MAX_WORKERS]]
         if self.clock() < self._expires_at and self._nodes.issuperset(nodes):
             return self._causes
 
@@ -255,10 +252,8 @@ def refer_to_role(explanation: Explanation, cluster: Cluster) -> Explanation:
     if node is None or not any(map(_SETTINGS_CHANGE.search, explanation.fix)):
         return explanation
     role = "rke2-server" if node.role is Role.CONTROL_PLANE else "rke2-agent"
-    in_role = f"in the variables of the {role} role"
     steps = [
-        reword(step, re.sub(rf"\bin {_SETTINGS_FILE.pattern}", in_role, step))
-        for step in explanation.fix
+        reword(step, re.sub(rf" in {_SETTINGS_FILE.pattern}", "", step)) for step in explanation.fix
     ]
-    first = f"Do not edit the host by hand. Correct the {role} role's variables and apply it again:"
+    first = f"Correct the {role} role's variables and apply it again, never the host by hand:"
     return msgspec.structs.replace(explanation, fix=(first, *steps))

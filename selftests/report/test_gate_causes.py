@@ -17,7 +17,7 @@ from rke2_acceptance.gates import GATES, get_gate, select_procedure
 from rke2_acceptance.health.examination.gate_causes import find_keepalived_error
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report.cards import CardStatus, build_problem_cards
-from rke2_acceptance.report.layout import format_card
+from rke2_acceptance.report.layout import format_card, format_cards
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.gate_causes import refer_to_role
 from rke2_acceptance.session.records import serialize_findings
@@ -210,6 +210,24 @@ def test_a_second_etcd_cluster_is_not_hidden_by_a_stopped_server(run_gates):
     assert any("there are 2 etcd clusters" in card.headline for card in cards)
 
 
+def test_a_first_server_that_has_lost_rke2_is_not_simply_applied_again(run_gates):
+    absent = "Id=rke2-server.service\nLoadState=not-found\nActiveState=inactive\nSubState=dead\n"
+    changes = [
+        reply("rke-cp01", "systemctl show .* rke2-server.service", f"{absent}UnitFileState=\n"),
+        reply("rke-cp01", "kubectl", rc=127),
+    ]
+    (card,) = run_gates(["C.4"], changes=changes)
+    assert "it founds a second cluster" in get_text(card)
+    assert "fix" not in card.rows
+
+
+def test_the_effects_are_left_out_if_the_card_does_not_fit(run_gates):
+    cards = run_gates(["B.3", "B.4"], "vip-nowhere")
+    complete = format_cards(cards, max_lines=99)
+    shortened = format_cards(cards, max_lines=len(complete) - 1)
+    assert next(line for line in complete if line not in shortened).startswith("  effects")
+
+
 def test_a_card_is_a_stop_only_if_a_gate_has_failed(run_gates):
     (card,) = run_gates(["C.1"], {"server-stopped": "rke-cp02"})
     assert card.status is CardStatus.UNKNOWN
@@ -263,7 +281,7 @@ def test_gates_name_only_causes_and_gates_that_exist():
 def test_a_setting_is_corrected_in_the_role_and_not_on_the_host(shared_lab):
     edit = Explanation("rke-cp03", fix=("set `cni` to `none` in /etc/rancher/rke2/config.yaml",))
     first, step = refer_to_role(edit, shared_lab.cluster).fix
-    assert first.startswith("Do not edit the host by hand.")
-    assert step == "set `cni` to `none` in the variables of the rke2-server role"
+    assert first.startswith("Correct the rke2-server role's variables and apply it again")
+    assert step == "set `cni` to `none`"
     start = Explanation("rke-cp03", fix=("Run `sudo systemctl start rke2-server`.",))
     assert refer_to_role(start, shared_lab.cluster) == start

@@ -39,6 +39,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pods import PodList
     from rke2_acceptance.queries.query import Query
 
+MAX_WORKERS: Final = 10
+"""The most workers that are contacted for each reason. Many that fail usually share their cause."""
 _MAX_TEXT_LENGTH: Final = 300
 _JOURNAL_COMMAND: Final = (
     "sudo -n journalctl -u keepalived.service -n 100 -o json --all --no-pager"
@@ -104,9 +106,13 @@ def query_causes(ctx: Context, nodes: Sequence[Node], *, has_api_access: bool) -
         or_unknown(ctx.query(Api).readyz_through_vip.subquery()),
         or_unknown(ctx.query(Vip).status.subquery()) if cluster.has(Part.KEEPALIVED) else None,
     )
+    if isinstance(registered, NodeList):
+        silent = _list_silent_workers(cluster, registered, nodes)
+        hosts = [*hosts, *(yield [_query_host(ctx, node) for node in silent])]
     causes = Causes()
+    has_peers = any(isinstance(host.rke2, Unit) and host.rke2.load != "not-found" for host in hosts)
     for host in hosts:
-        _add_rke2_cause(causes, cluster, host, registered)
+        _add_rke2_cause(causes, cluster, host, registered, has_peers=has_peers)
     for host in sorted(hosts, key=lambda host: host.etcd_port is not TcpResult.REFUSED):
         _add_api_cause(causes, cluster, host)
     _add_credentials_cause(causes, cluster, registered, endpoint)
@@ -118,6 +124,15 @@ def query_causes(ctx: Context, nodes: Sequence[Node], *, has_api_access: bool) -
     if has_api_access and isinstance(registered, NodeList):
         yield or_unknown(_add_pod_causes(causes, ctx, registered))
     return causes
+
+
+def _list_silent_workers(
+    cluster: Cluster, registered: NodeList, excluded: Sequence[Node]
+) -> list[Node]:
+    """Return further workers whose kubelets do not report, which may explain a pod's failure."""
+    objects = {node: registered.find_node(node.name) for node in cluster.workers}
+    silent = [node for node, item in objects.items() if item and item.ready_status == "Unknown"]
+    return [node for node in silent if node not in excluded][:MAX_WORKERS]
 
 
 def _query_host(ctx: Context, node: Node) -> Query[_HostState]:
@@ -154,9 +169,17 @@ def _describe_unit(unit: Unit) -> str:
 
 
 def _add_rke2_cause(
-    causes: Causes, cluster: Cluster, host: _HostState, registered: NodeList | Unknown
+    causes: Causes,
+    cluster: Cluster,
+    host: _HostState,
+    registered: NodeList | Unknown,
+    *,
+    has_peers: bool,
 ) -> None:
-    """Add the fault of a host that is unreachable, lacks RKE2, or does not run it."""
+    """Add the fault of a host that is unreachable, lacks RKE2, or does not run it.
+
+    `has_peers` says whether any node has RKE2.
+    """
     name = host.node.name
     node_object = registered.find_node(name) if isinstance(registered, NodeList) else None
     names = [cause.on(name) for cause in (Cause.RKE2_DOWN, Cause.API_DOWN, Cause.QUERY_FAILS)]
@@ -169,11 +192,25 @@ def _add_rke2_cause(
             causes.add(finding, *names, Cause.KEEPALIVED_DOWN.on(name))
     elif host.rke2.load == "not-found":
         causes.absent_nodes.add(name)
-        finding = _build_absent_finding(cluster, host.node, was_applied=node_object is not None)
+        if has_peers and host.node == cluster.first_control_plane:
+            finding = _build_lost_founder_finding(name)
+        else:
+            finding = _build_absent_finding(cluster, host.node, was_applied=node_object is not None)
         causes.add(finding, *names, Cause.RKE2_ABSENT)
     elif state := _describe_unit(host.rke2):
         hint = format_unit_hint(name, host.rke2.name)
         causes.add(Finding(state, where=name, code=Cause.RKE2_DOWN, hint=hint), *names)
+
+
+def _build_lost_founder_finding(name: str) -> Finding:
+    """Return the finding for a first server that lacks RKE2 although other nodes have it."""
+    return Finding(
+        "RKE2 is not installed on the first server, although other nodes have it",
+        where=name,
+        code=Cause.RKE2_ABSENT,
+        details=["if it is set up again without `server`, it founds a second cluster"],
+        hint=Diagnose("change nothing; find out whether this host was rebuilt or rolled back"),
+    )
 
 
 def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) -> Finding:

@@ -18,8 +18,8 @@ from rke2_acceptance.queries.findings import Finding as CheckFinding
 from rke2_acceptance.queries.findings import Level as FindingLevel
 from rke2_acceptance.report.explanations import explain_finding
 from rke2_acceptance.report.findings import get_record_findings
-from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.report.left_out import LeftOut, explain_unmeasured, list_left_out
+from rke2_acceptance.report.problems import group_by_cause
 
 Level = Literal["WARN", "FAIL", "UNKNOWN"]
 Status = Literal["PASS", "WARN", "FAIL", "UNKNOWN"]

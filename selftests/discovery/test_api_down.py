@@ -9,7 +9,7 @@ from rke2_acceptance.discovery.discover import Discovery
 from rke2_acceptance.discovery.nodes import reject
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from rke2_acceptance.session.discovering import _mark_api_down
 from selftests.discovery.test_end_to_end import serve
 from selftests.health.harness import HealthLab, fault, load_example, reply

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.applylog.health.history import Counter
 from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.queries.kube.model import parse_quantity
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from selftests.health.cluster_changes import (
     WORKER,
     api_answers,

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from selftests.health.harness import ROOT, fault, merge, reply
 from selftests.health.node_changes import (
     DAY,

@@ -7,7 +7,7 @@ import pytest
 from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out
 from rke2_acceptance.inventory.parts import DEFAULT_PARTS, Part
 from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from selftests.health.cluster_changes import condition, owned_by, put
 from selftests.health.harness import delete, fault, load_example, merge, timestamp
 from selftests.health.node_changes import node_args

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from selftests.health.cluster_changes import (
     WORKER,
     api_answers,

@@ -11,7 +11,7 @@ from rke2_acceptance.health.state_rules import check_shared_addresses, check_ver
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.kube.nodes import parse_node
 from rke2_acceptance.report.explanations import explain_health_rows
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 
 OLD = "v1.30.7+rke2r1"
 NEW = "v1.31.4+rke2r1"

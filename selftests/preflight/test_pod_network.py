@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.report.preflight import describe_passed_preflight
+from rke2_acceptance.report.problems import group_by_cause
 from selftests.preflight.described import (
     JOIN,
     MANIFEST,

@@ -14,7 +14,7 @@ from rke2_acceptance.health.skipped import list_excused_nodes
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.queries.findings import Level
 from rke2_acceptance.queries.prefetch import end_speculation, prefetch
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.health.waiting import get_wait_budget
 from rke2_acceptance.session.restore.ended import find_open_restore

@@ -29,7 +29,7 @@ from rke2_acceptance.queries.findings import (
 )
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from rke2_acceptance.roll_checks.context import find_acceptance
 from rke2_acceptance.roll_checks.maintenance import is_repaired
 from rke2_acceptance.roll_checks.new_failures import (

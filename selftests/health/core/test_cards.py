@@ -10,7 +10,7 @@ from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.report import layout, run_summary
 from rke2_acceptance.report.cards import Card, CardStatus
 from rke2_acceptance.report.explanations import add_explanations
-from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.problems import group_by_cause
 from selftests.health.core.runs import Runs
 
 NODE = node_cause("rke-platform01")

@@ -46,7 +46,7 @@ from rke2_acceptance.workstation.installation import COMMAND, COMMAND_NAME
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    from rke2_acceptance.report.health.cards import Problem
+    from rke2_acceptance.report.problems import Problem
     from rke2_acceptance.roll_checks.context import RollContext
 
 _ALL_CHECKS: Final = tuple(check.id for check in CHECKS)

@@ -10,7 +10,8 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import is_left_out, list_unchecked_portions
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.record import is_same_cluster
-from rke2_acceptance.applylog.state.gate_status import CriterionState, list_gate_statuses
+from rke2_acceptance.applylog.state.done_progress import CriterionState
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.history import LoggedRun
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.findings.verdicts import Verdict
@@ -39,7 +40,8 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.applylog.state.gate_status import DoneProgress, GateStatus
+    from rke2_acceptance.applylog.state.done_progress import DoneProgress
+    from rke2_acceptance.applylog.state.gate_status import GateStatus
     from rke2_acceptance.applylog.state.log_state import LogState
     from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.procedure.procedure import TaskGraph

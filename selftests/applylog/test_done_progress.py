@@ -3,8 +3,8 @@
 import pytest
 
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state import gate_status
-from rke2_acceptance.applylog.state.gate_status import CriterionState
+from rke2_acceptance.applylog.state import done_progress
+from rke2_acceptance.applylog.state.done_progress import CriterionState
 from rke2_acceptance.gates import GATES, get_gate, get_transitive_prerequisites
 from rke2_acceptance.report.command import main
 from rke2_acceptance.report.console import format_done_lines
@@ -28,14 +28,14 @@ UNMEETABLE_ROWS = {
 def get_unmet_rows(story):
     return {
         item.criterion.claim: item.state
-        for item in gate_status.compute_done_progress(story.log).items
+        for item in done_progress.compute_done_progress(story.log).items
         if item.state != "met"
     }
 
 
 def get_unsatisfied(story):
     """Return the unsatisfied gates by key, after checking that exactly their rows are unmet."""
-    progress = gate_status.compute_done_progress(story.log)
+    progress = done_progress.compute_done_progress(story.log)
     assert progress.complete is not bool(progress.unsatisfied)
     for item in progress.items:
         assert (item.state is CriterionState.UNMET) is any(
@@ -45,7 +45,7 @@ def get_unsatisfied(story):
 
 
 def format_done(story):
-    return "\n".join(format_done_lines(gate_status.compute_done_progress(story.log)))
+    return "\n".join(format_done_lines(done_progress.compute_done_progress(story.log)))
 
 
 def test_nothing_is_met_by_an_empty_log_another_cluster_or_an_unidentified_one():
@@ -65,7 +65,7 @@ def test_rows_that_no_gate_covers_are_never_met(story):
     for gate in (gate for row in DONE_CRITERIA for gate in row.gates):
         story.decide(get_gate(gate).id)
     assert get_unmet_rows(story) == UNMEETABLE_ROWS
-    assert format_done_summary(gate_status.compute_done_progress(story.log)).startswith(
+    assert format_done_summary(done_progress.compute_done_progress(story.log)).startswith(
         "16 of 16 rows met, 1 explicit gap"
     )
 

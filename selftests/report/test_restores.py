@@ -13,7 +13,7 @@ from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.chain import ChainVerifier
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state import checkpoint
-from rke2_acceptance.applylog.state.gate_status import compute_done_progress
+from rke2_acceptance.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.applylog.state.log_state import LogExcerpt, LogState
 from rke2_acceptance.cli import restore as restore_command
 from rke2_acceptance.components.backup.losses import Losses

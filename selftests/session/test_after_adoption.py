@@ -6,7 +6,8 @@ import pytest
 
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.restore import RESTORE_ID
-from rke2_acceptance.applylog.state.gate_status import compute_done_progress, list_gate_statuses
+from rke2_acceptance.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.components.nodes.pins import format_pin_line
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.gates import Phase

@@ -7,11 +7,8 @@ import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.gate_status import (
-    CriterionState,
-    compute_done_progress,
-    list_gate_statuses,
-)
+from rke2_acceptance.applylog.state.done_progress import CriterionState, compute_done_progress
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.cli import catalog
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.gates import GATES, Phase, build_graph, select_procedure

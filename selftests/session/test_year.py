@@ -5,7 +5,8 @@ import shutil
 
 import pytest
 
-from rke2_acceptance.applylog.state.gate_status import compute_done_progress, list_gate_statuses
+from rke2_acceptance.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.lab.components.rolls.history import History
 from selftests.session.operator_site import Site
 

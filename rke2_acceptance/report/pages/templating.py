@@ -18,7 +18,7 @@ from rke2_acceptance.applylog.backup import get_snapshot_summary
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.escaping import escape_invisible
 from rke2_acceptance.applylog.record import parse_name_set
-from rke2_acceptance.applylog.state import drills, gate_status, history
+from rke2_acceptance.applylog.state import done_progress, drills, history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import MAX_RECENT_LINES
 from rke2_acceptance.gates import find_gate
@@ -245,7 +245,7 @@ def _build_run_variables(
         "is_roll_run": run in log.rolls.runs,
         "logged_roll": logged_roll,
         "restore": log.restores.by_run.get(run),
-        "done": gate_status.compute_done_progress(log),
+        "done": done_progress.compute_done_progress(log),
     }
 
 
@@ -257,7 +257,7 @@ def render_log_page(
     checks, replaced_checks = split_checks_by_cluster(log)
     records = [*(status.record for status in statuses if status.record), *checks]
     listed_keys = {status.key for status in statuses}
-    rolls, done = log.rolls.list_opened(), gate_status.compute_done_progress(log)
+    rolls, done = log.rolls.list_opened(), done_progress.compute_done_progress(log)
     is_last_roll_complete = bool(rolls) and rolls[-1][1].events[-1].type is EventType.COMPLETED
     step = advice.get_next_step(statuses, log)
     if (open_roll := log.rolls.find_open()) and not advice.get_drill_advice(log):

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.applylog.state.done_progress import GateEvidence
 from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
-from rke2_acceptance.applylog.state.gate_status import GateEvidence
 from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.report.run_summary import NOT_DUE
 from rke2_acceptance.session.marks import get_gate_key

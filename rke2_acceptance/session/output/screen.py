@@ -19,7 +19,7 @@ from rke2_acceptance.applylog.health.results import is_left_out
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.restore import ACCEPTED
-from rke2_acceptance.applylog.state import gate_status
+from rke2_acceptance.applylog.state import done_progress
 from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
 from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.inventory.access import API_ONLY
@@ -403,7 +403,7 @@ class Screen:
         if {gate.phase for gate, _, _ in run.selected if not gate.is_custom} == set(
             run.graph.steps
         ):
-            yield f"dod: {format_done_summary(gate_status.compute_done_progress(summary.log))}"
+            yield f"dod: {format_done_summary(done_progress.compute_done_progress(summary.log))}"
         if self._verbose:
             gate_ids = {gate.id for gate, _, _ in run.selected}
             selected = format_count(len(gate_ids), describe_selection(gate_ids)[1])

@@ -6,7 +6,8 @@ import pytest
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.declarations import describe_changed_gates, keep_removed_gates
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.gate_status import StatusEvaluator, compute_done_progress
+from rke2_acceptance.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.cli import catalog, runbook
 from rke2_acceptance.gates import sources
 from rke2_acceptance.inventory.loader import load_inventory

@@ -81,7 +81,7 @@ async def test_a_fault_and_its_timer_work_on_the_lab(lab):
     await lab.run_checked(TARGET, format_fault(MARK))
     await lab.run_checked(TARGET, "test -e /tmp/marker")
     await asyncio.sleep(2)
-    await lab.run_checked(TARGET, "sudo -n test -e /root/marker")
+    await lab.run_checked(TARGET, "sudo -n sh -c 'test -e $HOME/marker'")
     assert await list_files(lab) == ""
 
 

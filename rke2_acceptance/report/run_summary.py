@@ -124,6 +124,13 @@ def _list_results(records: Sequence[GateRecord], run: LoggedRun) -> tuple[list[s
     return [*results, *(NOT_DUE for _ in _list_gate_ids(run.not_due))], added_ids
 
 
+def format_result_counts(records: Sequence[GateRecord], run: LoggedRun) -> str:
+    """Count the results of the selected gates as the console does, and name the other gates."""
+    results, added_ids = _list_results(records, run)
+    counts = format_verdict_counts(results)
+    return f"{counts}; checked again: {', '.join(added_ids)}" if added_ids else counts
+
+
 def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     """Return a name for the selected gates and a noun for one of them: `phase C` and `gate`."""
     selected = {key: gates.find_gate(key.partition("[")[0]) for key in ids}

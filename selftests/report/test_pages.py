@@ -156,6 +156,14 @@ def test_a_gate_counts_once_with_the_verdict_of_its_worst_node(make_record):
     assert run_summary.list_worst_records(records) == [records[2], records[0]]
 
 
+def test_a_gate_that_was_only_checked_again_is_named_and_not_counted(ledger, make_record):
+    start(ledger, gates=["C.1"])
+    records = [make_record("B.7", Verdict.PASS), make_record("C.1", Verdict.FAIL)]
+    (run,) = history.group_by_run(ledger.read().lines)
+
+    assert run_summary.format_result_counts(records, run) == "1 FAIL; checked again: B.7"
+
+
 def test_last_result_of_a_request_comes_before_earlier_ones(ledger, make_record):
     start(ledger)
     tries = [entry(stdout=f"try {number}") for number in range(3)]

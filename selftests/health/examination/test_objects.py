@@ -579,23 +579,6 @@ def test_the_journal_of_a_ready_server_explains_its_snapshots(run_health):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("change", "expected"),
-    [
-        (
-            fault("file-on-host", host="server-2", path="/etc/hosts", text="127.0.1.1 server-2"),
-            "examined: server-2: /etc/hosts lacks localhost",
-        ),
-        (fault("mount-on-host", host="server-2"), "suspect: server-2: "),
-    ],
-)
-def test_a_crashing_static_pod_has_its_host_examined(run_health, change, expected):
-    crashes = fault("pods-crash-loop", label="component=kube-scheduler", node="server-2")
-    (card,), _ = run_health(crashes, change, checks=["H17"])
-    assert expected in card
-
-
-@pytest.mark.thorough
 def test_a_permanent_taint_is_named_although_the_scheduler_omits_it(run_health):
     (card,), _ = run_health(*taint_all_nodes("dedicated"), checks=["H31"])
     assert "does not tolerate: dedicated" in card

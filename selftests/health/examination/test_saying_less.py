@@ -140,3 +140,20 @@ def test_the_password_of_a_ready_node_is_not_to_be_deleted(tmp_path, name, is_ta
         (explanation,) = examine_nodes(lab.cluster, lab.client, [lab.cluster.node("agent-4")])
     assert ("registers as agent-3" in explanation.suspect) is is_taken
     assert ("delete" in " ".join(explanation.fix)) is not is_taken
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("change", "expected"),
+    [
+        (
+            fault("file-on-host", host="server-2", path="/etc/hosts", text="127.0.1.1 server-2"),
+            "examined: server-2: /etc/hosts lacks localhost",
+        ),
+        (fault("mount-on-host", host="server-2"), "suspect: server-2: "),
+    ],
+)
+def test_a_crashing_static_pod_has_its_host_examined(run_health, change, expected):  # noqa: F811
+    crashes = fault("pods-crash-loop", label="component=kube-scheduler", node="server-2")
+    (card,), _ = run_health(crashes, change, checks=["H17"])
+    assert expected in card

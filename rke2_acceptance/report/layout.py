@@ -164,6 +164,7 @@ def format_cards(
     if len(cards) == 1 and "effects" in cards[0].rows and not cards[0].is_health:
         rows = dict(cards[0].rows)
         for label in ("effects", "since", "examined"):
-            if len(lines) > max_lines and rows.pop(label, None):
+            if len(lines) > max_lines and label in rows:
+                del rows[label]
                 lines = list(format_card(replace(cards[0], rows=rows), max_rows))
     return lines

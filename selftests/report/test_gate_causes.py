@@ -152,6 +152,7 @@ SINGLE_FAULTS = {
         "`tls-san` in the rke2-server role's variables",
     ),
     "agent": (PHASE_E, [{"agent-down": "rke-cp02"}], "agent is not Ready on rke-cp02", "E.5"),
+    "host down": (PHASE_E, [{"host-down": "rke-cp03"}], "rke-cp03 is unreachable", "E.5"),
     "no Cilium": (PHASE_E, ["cilium-not-installed"], "Cilium is not installed", "playbook"),
     "no operator": (
         PHASE_E,

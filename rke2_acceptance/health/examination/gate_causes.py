@@ -185,8 +185,9 @@ def _add_rke2_cause(
     names = [cause.on(name) for cause in (Cause.RKE2_DOWN, Cause.API_DOWN, Cause.QUERY_FAILS)]
     if isinstance(host.rke2, Unknown):
         reason = split_into_findings(host.rke2.reason)[0]
-        # If its kubelet still reports, only SSH is broken, which explains no failure.
-        is_alive = node_object is not None and node_object.ready_status != "Unknown"
+        # A host that refuses the connection is up. If its kubelet reports, only SSH is broken.
+        is_reporting = node_object is not None and node_object.ready_status != "Unknown"
+        is_alive = is_reporting and "refused" in reason.observed
         if reason.code == FindingCode.SSH_UNREACHABLE and reason.where == name and not is_alive:
             finding = reason.copy_with(code=Cause.UNREACHABLE)
             causes.add(finding, *names, Cause.KEEPALIVED_DOWN.on(name))

@@ -111,6 +111,8 @@ def test_health_follows_the_restore_if_the_guarded_server_refuses_ssh(tmp_path):
     assert "start and stop nothing by hand" in screen
     assert "systemctl start" not in screen
     assert "systemctl restart" not in screen
+    preflight = run(lost, "preflight", "--node=rke-platform01")
+    assert "is open. Join a node only once" in " ".join(preflight.screen.split())
 
 
 def build_restore(now, **changes):

@@ -148,7 +148,12 @@ class ResultRowsPlugin:
         row = self._rows_by_report_id.get(id(report))
         if row and row.observed and (report.skipped or data == _NO_LOG_OUTPUT):
             data.clear()
-        return (yield from _redact_additions(data))
+        original = list(data)
+        result = yield from _redact_additions(data)
+        if data and data != original:
+            # The style sheet folds a log away unless it has this mark.
+            data.append('<span class="from-plugin"></span>')
+        return result
 
 
 def _redact_additions(fragments: list[str]) -> Generator[None, object, object]:

@@ -50,7 +50,7 @@ def _lose_data(operator: Operator) -> None:
 
 def _begin(operator: Operator) -> None:
     """Lose two servers, and begin the restore from the login to the third."""
-    # The manual requires that this server later boots with RKE2 disabled.
+    # The stages of a power cut cover a server that boots with RKE2 enabled.
     _OFF.check_output("systemctl", "disable", cluster.SERVER_UNIT)
     _OFF.power_off()
     workload.shorten_arp_timeout()

@@ -27,6 +27,7 @@ _SIGHTING: Final = "ran after the database of"
 _CORRECTION: Final = re.compile(r"(?m)^[ \w]*?(sed -i\S* .*)$")
 _HARMFUL_ADVICE: Final = re.compile(r"power (?:it|them) off|--off=|--back=")
 _MAX_CORRECTIONS: Final = 4
+_REFUSED_STATUS: Final = 75
 
 
 @dataclass(slots=True)
@@ -64,7 +65,7 @@ def _write_before_reset(team: _Team) -> None:
     power_cut.power_off_two_servers()
     workload.shorten_arp_timeout()
     operator.output = printed_reset
-    require_texts(operator.run_action(status=1), ["a lost server has run"])
+    require_texts(operator.run_action(status=_REFUSED_STATUS), ["a lost server has run"])
     require_texts(operator.run_restore("next", status=1), [_SIGHTING, "lost-writes"])
 
 

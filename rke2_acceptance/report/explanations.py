@@ -17,7 +17,7 @@ from rke2_acceptance.queries.findings import Level
 from rke2_acceptance.report.findings import HINT_LABELS, get_record_findings, unique_nonempty
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rke2_acceptance.applylog.explanations import Explanation
     from rke2_acceptance.applylog.record import GateRecord
@@ -205,7 +205,7 @@ def add_explanations(
         return rows
     quotes_per_node = max(1, _MAX_QUOTES // len(by_node))
 
-    def merge(lines_by_node: dict[str, Sequence[str]], *, is_named: bool = False) -> list[str]:
+    def merge(lines_by_node: Mapping[str, Sequence[str]], *, is_named: bool = False) -> list[str]:
         nodes_by_line: dict[str, list[str]] = {}
         for node, lines in lines_by_node.items():
             for line in filter(None, lines):
@@ -228,12 +228,14 @@ def add_explanations(
 
     # What was logged and examined about an object already names it.
     quotes = merge({node: list_new_quotes(row) for node, row in by_node.items()}, is_named=True)
+    # A node's repair is not repeated if it is the same as that of the whole card.
+    repairs = {node: row.fix for node, row in by_node.items() if list(row.fix) != rows.get("fix")}
     added = {
         "logged": quotes[:_MAX_QUOTES],
         "examined": merge({node: row.examined for node, row in by_node.items()}, is_named=True),
         "suspect": merge({node: [row.suspect] for node, row in by_node.items()}),
         "diagnose": [command for row in by_node.values() for command in row.diagnose],
-        "fix": merge({node: row.fix for node, row in by_node.items()}),
+        "fix": merge(repairs),
     }
     labels = dict.fromkeys(["observed", "logged", "examined", "suspect", *rows, *added])
     return {

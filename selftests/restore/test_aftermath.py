@@ -108,7 +108,7 @@ def test_health_follows_the_restore_if_the_guarded_server_refuses_ssh(tmp_path):
     stopped = f"server-stopped: {SECOND}, server-stopped: {THIRD}"
     health = run(f"etcd-quorum-lost: {{}}, {stopped}, ssh-refused: {FIRST}", "health")
     screen = " ".join(health.screen.split())
-    assert "start and stop nothing by hand" in screen
+    assert screen.count("start and stop nothing by hand") == 1
     assert "systemctl start" not in screen
     assert "systemctl restart" not in screen
     preflight = run(lost, "preflight", "--node=rke-platform01")

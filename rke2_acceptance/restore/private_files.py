@@ -46,7 +46,11 @@ def _list_files(ctx: RestoreContext) -> list[Path]:
 def _find_matches(ctx: RestoreContext) -> Iterator[Path]:
     """Yield the paths that have the name of a copy. A directory may be searched twice."""
     attempt = ctx.attempt
-    directories = [ctx.run.download_directory, ctx.request.save_directory, attempt.save_directory]
+    directories: list[Path | str | None] = [
+        ctx.run.download_directory,
+        ctx.request.save_directory,
+        attempt.save_directory,
+    ]
     if attempt.snapshot_file:
         snapshot = Path(attempt.snapshot_file)
         directories.append(snapshot.parent)

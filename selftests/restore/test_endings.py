@@ -28,10 +28,6 @@ WAY_BACK = f"restore abandon --back={SECOND} --back={THIRD}"
 OVERWRITTEN = "the old servers have overwritten the restored data"
 
 
-def extended(*values):
-    return pytest.param(*values, marks=pytest.mark.extended)
-
-
 def cut_power(lab, *names):
     """Power the servers off with RKE2 enabled, and return a reason for each."""
 
@@ -129,7 +125,7 @@ def finish_without_stopping(lab, *names):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("first_step", ["after", extended("status"), "before"])
+@pytest.mark.parametrize("first_step", ["after", "status", "before"])
 def test_empty_machines_that_have_joined_under_the_old_names_are_kept(lab, first_step):
     lost = cut_power(lab, *PAIR)
     begin(lab, off=lost, accepted=ACCEPTED)
@@ -212,7 +208,7 @@ def require_stop(lab):
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("step", "declaration"),
-    [("next", "off"), extended("abandon", "destroyed"), ("before", "destroyed")],
+    [("next", "off"), ("abandon", "destroyed"), ("before", "destroyed")],
 )
 def test_a_sighting_stops_a_colleague_and_the_way_back_keeps_the_write(lab, step, declaration):
     _, reset = stop_the_survivor(lab, declaration)
@@ -290,7 +286,7 @@ def get_restored_id(lab):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("is_colleague", [False, extended(True)])
+@pytest.mark.parametrize("is_colleague", [False, True])
 def test_after_an_overwrite_the_printed_restore_brings_the_copy_back(lab, is_colleague):
     overwrite(lab)
     if is_colleague:
@@ -328,7 +324,7 @@ def keep_the_cluster(lab):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("is_colleague", [extended(False), True])
+@pytest.mark.parametrize("is_colleague", [False, True])
 def test_after_an_overwrite_abandon_keeps_the_cluster_that_runs(lab, is_colleague):
     overwrite(lab)
     if is_colleague:
@@ -340,7 +336,6 @@ def test_after_an_overwrite_abandon_keeps_the_cluster_that_runs(lab, is_colleagu
 
 
 @pytest.mark.thorough
-@pytest.mark.extended
 @five_servers
 def test_a_server_that_has_joined_the_restored_cluster_returns_to_the_old_one(lab):
     first, second, *lost = (node.name for node in lab.cluster.etcd_nodes)

@@ -56,7 +56,7 @@ def _find_matches(ctx: RestoreContext) -> Iterator[Path]:
         directories.append(snapshot.parent)
         # The snapshot itself may be the operator's backup, but its partial downloads are not.
         yield from filter(_has_writer, snapshot.parent.glob(f"{glob.escape(snapshot.name)}.*.part"))
-    for directory in filter(None, directories):
+    for directory in (directory for directory in directories if directory):
         for pattern in _PATTERNS:
             with suppress(OSError):
                 yield from Path(directory).glob(pattern)

@@ -8,12 +8,13 @@ their objects.
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.health.results import WHOLE_CHECK
 from rke2_acceptance.components.control_plane.charts import is_disabled
 from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.queries.findings import Finding, Findings, Fix
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, require_no_findings
 from rke2_acceptance.queries.kube.custom_resources import CustomResourceDefinition, HelmChart
 from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, request_list
 from rke2_acceptance.queries.kube.model import parse_object
@@ -21,7 +22,9 @@ from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.objects import is_forbidden, parse_response_or_none
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.roll_checks.target import get_target
+from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.releases import load_releases
+from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -30,6 +33,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Result
     from rke2_acceptance.roll_checks.context import RollContext
 
+_GATE: Final = "before.stored-versions"
+_GATE_HAS_RUN: Final = "stored_versions_checked"
+"""The key that `before` saves with the roll, and that a roll of an earlier release lacks."""
 _CHART: Final = "rke2-snapshot-controller-crd"
 _DROPPED_VERSION: Final = "v1alpha1"
 _LATER_VERSIONS: Final = ("v1beta1", "v1beta2", "v1")
@@ -45,12 +51,23 @@ _MINORS_WITH_ONLY_ALPHA: Final = (30, 31, 32)
 """The minor versions in which a release had no other version of these CRDs."""
 
 
+def catch_up_on_stored_versions(roll: RollContext) -> None:
+    """Run the check before the first node if the release that opened the roll did not have it."""
+    state = roll.state
+    is_due = not state.facts.get(_GATE_HAS_RUN) and not state.list_nodes(NodeStatus.PASSED)
+    if state.kind is RollKind.UPGRADE and is_due:
+        findings = replace(roll, acceptable=False).evaluate(check_stored_versions)
+        # Whoever has accepted the whole gate did not know of this loss.
+        require_no_findings(roll.drop_accepted(findings, by_name_only=True))
+
+
 def check_stored_versions(roll: RollContext) -> Query[Findings]:
     """Return a finding if a CRD has stored a version that the target's chart lacks."""
+    roll.saved[_GATE_HAS_RUN] = True
     target = get_target(roll)
     dropped = load_releases().find_dropped_crd_version(target)
     if dropped is None:
-        roll.facts["observed"] = f"The chart {_CHART} of {target} drops no version."
+        roll.record_observed(f"The chart {_CHART} of {target} drops no version.", _GATE)
         return ()
     results = yield [
         KubeGet(CustomResourceDefinition.path_of(name), roll.limits.kubectl) for name in _CRD_NAMES
@@ -64,13 +81,14 @@ def check_stored_versions(roll: RollContext) -> Query[Findings]:
     if not affected:
         if len(readable) < len(results):
             reason = "the user may not get customresourcedefinitions.apiextensions.k8s.io"
-            roll.leave_unchecked(WHOLE_CHECK, reason)
+            portion = WHOLE_CHECK if roll.check == _GATE else "the snapshot CRDs"
+            roll.leave_unchecked(portion, reason)
         else:
-            roll.facts["observed"] = f"No group snapshot CRD has stored {_DROPPED_VERSION}."
+            roll.record_observed(f"No group snapshot CRD has stored {_DROPPED_VERSION}.", _GATE)
         return ()
     yield [request_list(roll.cluster, kind.path) for kind in (HelmChart, RegisteredNode)]
     if not _is_chart_enabled(roll):
-        roll.facts["observed"] = f"The chart {_CHART} is disabled."
+        roll.record_observed(f"The chart {_CHART} is disabled.", _GATE)
         return ()
     consequence = "the chart's upgrade would keep failing"
     if dropped.uninstalls_chart(target):

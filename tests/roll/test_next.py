@@ -17,6 +17,7 @@ from rke2_acceptance.roll_checks.next_node import (
     check_servers_upgraded,
 )
 from rke2_acceptance.roll_checks.skips import check_skipped_servers_minor
+from rke2_acceptance.roll_checks.stored_versions import catch_up_on_stored_versions
 from rke2_acceptance.roll_checks.waiting import wait_until
 from rke2_acceptance.roll_checks.workloads import check_add_ons, check_workloads
 from rke2_acceptance.rolls.events import RollKind
@@ -103,6 +104,7 @@ def test_order(roll: RollContext) -> None:
 )
 def test_add_ons(roll: RollContext) -> None:
     """DNS, the CNI and ingress are available."""
+    catch_up_on_stored_versions(roll)
     description = "DNS, the CNI and ingress are available"
     wait_until(roll, description, check_add_ons, check_charts_before_node)
 

@@ -1,16 +1,23 @@
 """An upgrade is refused if its chart lacks a version that the snapshot CRDs have stored."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
 
 from rke2_acceptance.applylog.health.results import LEFT_OUT, WHOLE_CHECK
+from rke2_acceptance.findings.verdicts import CheckFailedError
 from rke2_acceptance.queries.kube.nodes import ARGUMENTS_ANNOTATION
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.stored_versions import check_stored_versions
+from rke2_acceptance.roll_checks.stored_versions import (
+    catch_up_on_stored_versions,
+    check_stored_versions,
+)
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import NodeProgress, NodeStatus, Roll
 from selftests.components.world import wetopi
 
 CHART = "rke2-snapshot-controller-crd"
@@ -27,8 +34,8 @@ def build_server(name, disabled):
     return {"metadata": metadata}
 
 
-def check(target, stored, *, chart=CHART, disabled=("a", "b"), status=200):
-    """Return the findings and facts of the gate. `disabled` has a value for each server."""
+def build_context(target, stored, *, chart=CHART, disabled=("a", "b"), status=200):
+    """Return the context of the gate. `disabled` has a value for each server."""
     lists = {
         "helmcharts": [{"metadata": {"name": chart, "namespace": "kube-system"}}],
         "nodes": [build_server(f"server-{index}", value) for index, value in enumerate(disabled)],
@@ -49,8 +56,18 @@ def check(target, stored, *, chart=CHART, disabled=("a", "b"), status=200):
         return HttpResponse(request, status, json.dumps(body).encode(), datetime.now(UTC), 0.0)
 
     client = SimpleNamespace(send=lambda requests: {item: answer(item) for item in requests})
-    state = SimpleNamespace(target=target, accepted={})
-    roll = RollContext(wetopi(), client, "before.stored-versions", state=state)
+    state = Roll("test", RollKind.UPGRADE, target, {"server-0": NodeProgress()})
+    return RollContext(wetopi(), client, "before.stored-versions", state=state)
+
+
+def build_next_context(**options):
+    """Return the context of `next.addons` in a roll whose `before` did not have the gate."""
+    return replace(build_context(UNINSTALLS, BOTH, **options), check="next.addons", acceptable=True)
+
+
+def check(target, stored, **options):
+    """Return the findings and facts of the gate."""
+    roll = build_context(target, stored, **options)
     return roll.evaluate(check_stored_versions), roll.facts
 
 
@@ -98,3 +115,37 @@ def test_a_role_that_may_not_read_crds_is_told_so_without_a_warning():
     assert not findings
     assert list(facts) == [LEFT_OUT]
     assert "may not get customresourcedefinitions" in facts[LEFT_OUT][WHOLE_CHECK]
+
+
+@pytest.mark.parametrize("accepted", [{}, {"next.addons": "ingress is down"}])
+def test_a_roll_of_an_earlier_release_is_stopped_before_its_first_node(accepted):
+    roll = build_next_context()
+    roll.state.accepted.update(accepted)
+    with pytest.raises(CheckFailedError, match="deletes every VolumeSnapshot"):
+        catch_up_on_stored_versions(roll)
+
+
+def test_such_a_roll_can_accept_the_loss_by_name():
+    roll = build_next_context()
+    roll.state.accepted[f"next.addons={CHART}"] = "there are no snapshots"
+    catch_up_on_stored_versions(roll)
+    assert "there are no snapshots" in str(roll.facts["remarks"])
+
+
+def test_such_a_roll_goes_on_without_the_permission_to_read_crds():
+    roll = build_next_context(status=403)
+    catch_up_on_stored_versions(roll)
+    assert list(roll.facts[LEFT_OUT]) == ["the snapshot CRDs"]
+
+
+@pytest.mark.parametrize("reason", ["before has run the gate", "a server is upgraded"])
+def test_next_does_not_check_again_or_too_late(reason):
+    roll = build_next_context()
+    if reason == "a server is upgraded":
+        roll.state.nodes["server-0"] = NodeProgress(status=NodeStatus.PASSED)
+    else:
+        before = build_context(UNINSTALLS, BOTH)
+        assert before.evaluate(check_stored_versions)
+        roll.state.facts.update(before.saved)
+    catch_up_on_stored_versions(roll)
+    assert not roll.facts

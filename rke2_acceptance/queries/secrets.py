@@ -98,7 +98,10 @@ def split_proxy(value: str) -> tuple[str, str]:
     """
     scheme = match[0] if (match := re.match(r"\w+://", value)) else ""
     rest = value.removeprefix(scheme).strip()
-    if url := re.fullmatch(rf"(?s)(?:(.*)@)?({_HOST}(?::\d{{1,5}})?)/?", rest):
+    # If it begins with a host and a port, whatever follows an `@` belongs to the login.
+    is_address_first = re.match(rf"{_HOST}:\d{{1,5}}(?::[^:]*:|@[^:@]*:(?!\d{{1,5}}/?\Z))", rest)
+    url = re.fullmatch(rf"(?s)(?:(.*)@)?({_HOST}(?::\d{{1,5}})?)/?", rest)
+    if url and not is_address_first:
         return scheme + url[2], url[1] or ""
     return "", re.sub(rf"\A{_HOST}:\d{{1,5}}[:@]|[:@]{_HOST}:\d{{1,5}}/?\Z", "", rest, count=1)
 

@@ -27,6 +27,10 @@ if TYPE_CHECKING:
 
 REGISTRIES_PATH: Final = f"{RKE2_CONFIG}/registries.yaml"
 _KEY_AND_VALUE: Final = re.compile(r"""[\s"'-]*+([\w-]++)["']?[ \t]*+[:=](?!//)(.*)""")
+_TEMPLATE_ACTION: Final = re.compile(rb"\{\{[^{}\n]*+\}\}")
+_KEY_PREFIX: Final = re.compile(rb"\A[^=]*\.(?=[^=.]*+=)")
+"""The tables in front of a dotted key, as in `auth.password = …`."""
+_EMPTY_SETTING: Final = re.compile(rb"""[^=]*+=[\s"']*+""")
 
 
 def register_variable_passwords(variables: Mapping[str, str]) -> None:
@@ -88,11 +92,13 @@ def register_passwords_by_line(file: PrivateFile) -> None:
 @without_traceback
 def register_template_passwords(file: PrivateFile) -> None:
     """Register the credentials that are written out in a template of containerd's configuration."""
-    # The lines that RKE2 fills in have only the names of its variables.
-    lines = [line for line in file.data.splitlines() if b"{{" not in line]
+    # A value that RKE2 fills in has only the name of a variable.
+    lines = _TEMPLATE_ACTION.sub(b"", file.data).splitlines()
     # An inline table has several settings in one line.
     lines += [part for line in lines if b"{" in line for part in re.split(rb"[{},]", line)]
-    register_passwords_by_line(PrivateFile(file.path, b"\n".join(lines)))
+    lines += [_KEY_PREFIX.sub(b"", line) for line in lines if _KEY_PREFIX.match(line)]
+    written_out = [line for line in lines if not _EMPTY_SETTING.fullmatch(line)]
+    register_passwords_by_line(PrivateFile(file.path, b"\n".join(written_out)))
 
 
 def _register_basic_login(encoded: str) -> None:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import ast
+import inspect
 import linecache
 import sys
-from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -17,13 +17,15 @@ from rke2_acceptance.gates.sources import format_location
 from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
-    from types import FrameType
+    from collections.abc import Iterator, Mapping
 
 # The first of these that an object has is what its author most likely meant.
 _ATTRIBUTES: Final = (
     *("succeeded", "is_running", "is_installed", "is_listening", "is_reachable"),
     *("exists", "is_partition"),
 )
+_MAX_DEPTH: Final = 5
+"""How many variables and helpers are followed to find where an asserted value comes from."""
 
 
 def refuse_bare_objects(config: pytest.Config) -> None:
@@ -43,41 +45,111 @@ def _get_truth_value(value: object) -> bool:
     frame = sys._getframe(1)
     if frame.f_globals.get("__name__", "").partition(".")[0] in INTERNAL_PACKAGES:
         return True
-    conditions = _list_conditions(frame.f_code.co_filename, frame.f_lineno)
-    if not conditions or _is_guard(value, frame, conditions):
+    function = _find_function(frame.f_code.co_filename, frame.f_lineno)
+    assertions = _list_assertions(function, frame.f_lineno) if function else []
+    if not function or not assertions:
+        return True
+    variables = {**frame.f_globals, **frame.f_locals}
+    if _is_guard(value, variables, assertions):
+        return True
+    if _can_be_false(assertions[0].test, function, variables, _MAX_DEPTH):
         return True
     location = format_location(Path(frame.f_code.co_filename), frame.f_lineno)
     attribute = next((name for name in _ATTRIBUTES if hasattr(type(value), name)), None)
     advice = f"its attribute `.{attribute}`" if attribute else "one of its attributes"
     observed = f"{location} asserts a testinfra object, which is always true"
-    raise InconclusiveError(Finding(observed, hint=Fix(f"assert {advice}")))
+    raise InconclusiveError(
+        Finding(observed, hint=Fix(f"assert {advice}, or that it `is not None`"))
+    )
 
 
-def _is_guard(value: object, frame: FrameType, conditions: list[ast.expr]) -> bool:
+def _is_guard(value: object, variables: Mapping[str, object], assertions: list[ast.Assert]) -> bool:
     """Return whether the assertion only rules out None, as in `assert result and result.rc`."""
-    variables = {**frame.f_globals, **frame.f_locals}
-    for node in (node for condition in conditions for node in ast.walk(condition)):
+    condition = assertions[0].test
+    asserted = ast.dump(condition.values[0] if isinstance(condition, ast.BoolOp) else condition)
+    for node in (node for assertion in assertions for node in ast.walk(assertion.test)):
         match node:
             case ast.Attribute(value=ast.Name(name)) if variables.get(name) is value:
                 return True
+            case ast.Attribute(value=ast.Attribute() | ast.Subscript() as owner):
+                if ast.dump(owner) == asserted:
+                    return True
     return False
 
 
+def _can_be_false(
+    node: ast.expr | None, function: ast.FunctionDef, variables: Mapping[str, object], depth: int
+) -> bool:
+    """Return whether an expression is a search that gives None or False if it finds nothing."""
+    sources: list[ast.expr | None] = []
+    match node:
+        case None | ast.Constant(None | False):
+            return True
+        case ast.Call(ast.Name("next"), [_, default]):
+            sources = [default]
+        case ast.Call(ast.Attribute(attr="get"), [_]):
+            return True
+        case ast.Call(ast.Name("any"), [ast.GeneratorExp(_, loops) | ast.ListComp(_, loops)]):
+            return any(loop.ifs for loop in loops)
+        case ast.IfExp(_, body, orelse):
+            sources = [body, orelse]
+        case ast.Name(name):
+            sources = list(_list_assigned_values(function, name))
+        case ast.Call(called) if inspect.isfunction(helper := _look_up(called, variables)):
+            definition = _find_function(helper.__code__.co_filename, helper.__code__.co_firstlineno)
+            if definition:
+                function = definition
+                variables = helper.__globals__
+                sources = list(_list_returned_values(definition))
+    return depth > 0 and any(
+        _can_be_false(item, function, variables, depth - 1) for item in sources
+    )
+
+
+def _look_up(node: ast.expr, variables: Mapping[str, object]) -> object:
+    """Return the value of `name` or of `module.name`, or None for any other expression."""
+    match node:
+        case ast.Name(name):
+            return variables.get(name)
+        case ast.Attribute(ast.Name(module), name) if inspect.ismodule(variables.get(module)):
+            return vars(variables[module]).get(name)
+    return None
+
+
+def _list_assigned_values(function: ast.FunctionDef, name: str) -> Iterator[ast.expr]:
+    """Yield each expression that the function assigns to this variable."""
+    for node in ast.walk(function):
+        match node:
+            case ast.Assign([ast.Name(target)], value) | ast.AnnAssign(ast.Name(target), _, value):
+                if target == name and value:
+                    yield value
+
+
+def _list_returned_values(function: ast.FunctionDef) -> Iterator[ast.expr | None]:
+    """Yield what the function returns, and None if it can run past a final loop or `if`."""
+    yield from (node.value for node in ast.walk(function) if isinstance(node, ast.Return))
+    match function.body[-1]:
+        case ast.For(orelse=[]) | ast.If(orelse=[]):
+            yield None
+
+
 @lru_cache(maxsize=256)
-def _list_conditions(filename: str, line: int) -> list[ast.expr]:
-    """Return the condition of the `assert` at this line, and the later ones of its function."""
-    with suppress(SyntaxError, ValueError, RecursionError):
+def _find_function(filename: str, line: int) -> ast.FunctionDef | None:
+    """Return the outermost function that contains this line."""
+    try:
         tree = ast.parse("".join(linecache.getlines(filename)))
-        for scope in ast.walk(tree):
-            if isinstance(scope, ast.FunctionDef) and scope.lineno <= line <= _get_end(scope):
-                later = [
-                    node
-                    for node in ast.walk(scope)
-                    if isinstance(node, ast.Assert) and line <= _get_end(node)
-                ]
-                is_asserting = any(node.lineno <= line for node in later)
-                return [node.test for node in later] if is_asserting else []
-    return []
+    except (SyntaxError, ValueError, RecursionError):
+        return None
+    functions = (node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef))
+    return next((node for node in functions if node.lineno <= line <= _get_end(node)), None)
+
+
+def _list_assertions(function: ast.FunctionDef, line: int) -> list[ast.Assert]:
+    """Return the `assert` at this line and the function's later ones, or none if it has none."""
+    assertions = (node for node in ast.walk(function) if isinstance(node, ast.Assert))
+    later = [node for node in assertions if line <= _get_end(node)]
+    later.sort(key=_get_end)
+    return later if later and later[0].lineno <= line else []
 
 
 def _get_end(statement: ast.stmt) -> int:

@@ -8,6 +8,17 @@ from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.session.checks.truth_values import refuse_bare_objects
 
 RESULT = CommandResult(None, 1, b"false", b"", b"")
+HELPERS = """
+def find_failed(results):
+    for result in results:
+        if result.failed:
+            return result
+
+def require_failed(result):
+    if result.failed:
+        return result
+    raise ValueError
+"""
 
 
 @pytest.fixture
@@ -19,7 +30,7 @@ def run_test(tmp_path, request):
 
     def run(body):
         path = tmp_path / "test_user.py"
-        path.write_text(f"def test(result, service):\n    {body}\n")
+        path.write_text(f"def test(result, service):\n    {body}\n{HELPERS}")
         namespace = {}
         exec(compile(path.read_text(), path, "exec"), namespace)
         namespace["test"](RESULT, Service("rke2-server"))
@@ -37,6 +48,11 @@ def run_test(tmp_path, request):
         ("assert result.failed and service", "is_running"),
         ("assert all(each for each in [result])", "succeeded"),
         ("assert (\n        result\n    )", "succeeded"),
+        ("assert require_failed(result)", "succeeded"),
+        ("assert next(iter([result]))", "succeeded"),
+        ("assert any(each for each in [result])", "succeeded"),
+        ("assert all(each for each in [result] if each.failed)", "succeeded"),
+        ("result = result\n    assert result", "succeeded"),
     ],
 )
 def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attribute):
@@ -52,6 +68,12 @@ def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attri
         "assert result and result.rc == 1",
         "assert result\n    assert result.rc == 1",
         "assert result is not None",
+        "assert next((each for each in [result] if each.failed), None)",
+        "assert any(each for each in [result] if each.failed)",
+        "found = find_failed([result])\n    assert found, 'nothing has failed'",
+        "found = None\n    if result.failed:\n        found = result\n    assert found",
+        "assert {'a': result}.get('a')",
+        "results = [result]\n    assert results[0] and results[0].rc == 1",
         "chosen = result or None\n    assert chosen is result",
     ],
 )

@@ -13,7 +13,8 @@ from typing import Final
 RUNTIME_DIRECTORY: Final = "/run/rke2-acceptance"
 
 # Some versions also print a line break as it is, which garbles `systemctl list-units`.
-_UNSAFE_CHARACTER: Final = re.compile(r"[$;\n]")
+# dash expands `~` only if `HOME` is set, which the file does.
+_UNSAFE_CHARACTER: Final = re.compile(r"[$;~\n]")
 # Unlike sudo, systemd does not set these for root, so `$HOME/cache` would mean `/cache`.
 _ENVIRONMENT: Final = "export HOME=/root USER=root LOGNAME=root"
 

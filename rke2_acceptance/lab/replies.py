@@ -19,6 +19,8 @@ _USER_DRILL_SCRIPT = re.compile(
     rf"|systemd-run .*?--unit={USER_DRILL_UNIT.pattern}.*? -- /bin/sh -c (?P<inline>.*)",
     re.DOTALL,
 )
+# How `shlex.quote` writes a single quote.
+_ESCAPED_QUOTE = "'\"'\"'"
 # Part of a command that a gate has gained, and the same part of a command that it always sent.
 _ADDED_COMMANDS = {
     # Since release 0.2, phase F also checks the checkout. `git .* grep` matches this pipeline.
@@ -125,10 +127,17 @@ def is_meant_for_line(pattern: re.Pattern[str], line: str) -> bool:
 
     Such a unit must exist for the drill to go on, so its script is answered when the unit runs it.
     """
-    if not pattern.search(line):
+    if not (pattern.search(line) or pattern.search(_unescape_shell_script(line))):
         return False
     script = _USER_DRILL_SCRIPT.search(line)
     return not (script and pattern.search(script["stored"] or script["inline"]))
+
+
+def _unescape_shell_script(line: str) -> str:
+    """Return a line of `sh -c`, such as a drill's probe, with the quotes that its author wrote."""
+    if line.removeprefix("sudo -n ").startswith("/bin/sh -c "):
+        return line.replace(_ESCAPED_QUOTE, "'")
+    return line
 
 
 def is_meant_for_older_command(pattern: re.Pattern[str], line: str) -> bool:

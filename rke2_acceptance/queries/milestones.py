@@ -19,6 +19,9 @@ RUNNING_TEST: Final = "run the drill's test"
 ARMING: Final = "arm the undo"
 """The step that sets a drill's undo timer on a node."""
 
+FAULT_CONFIRMED: Final = "the fault is proved"
+"""The step that records the evidence that a drill's fault has occurred."""
+
 DRAINING: Final = "start the drain"
 """The step from which a cordon on the target node is attributed to this drill."""
 

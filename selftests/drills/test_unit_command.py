@@ -1,6 +1,8 @@
 """The shell receives a fault and an undo as they were written, although systemd expands `$`."""
 
 import asyncio
+import os
+import re
 import shlex
 import subprocess
 from dataclasses import replace
@@ -12,6 +14,7 @@ from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.drills.unit_command import RUNTIME_DIRECTORY
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.access import Rke2Paths
+from rke2_acceptance.lab.replies import is_meant_for_line
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.transport.adaptation import replace_paths
 from selftests.components.world import wetopi
@@ -65,6 +68,22 @@ def test_a_real_shell_gets_the_text_from_a_file_that_is_then_gone(tmp_path, scri
 def test_systemd_gets_no_character_that_it_could_change(script):
     for line in (format_fault(script), build_undo(script).arm_request.command):
         assert set("$;\n").isdisjoint(line.partition("systemd-run")[2])
+
+
+def test_a_tilde_is_expanded_although_systemd_sets_no_home(tmp_path):
+    line = format_fault("echo ~").replace(RUNTIME_DIRECTORY, str(tmp_path))
+    store, _, start = line.rpartition("sudo -n systemd-run ")
+    script = store.removeprefix("sudo -n ") + start.partition(" -- ")[2]
+    output = subprocess.check_output(["/bin/sh", "-c", script], env={"PATH": os.defpath}, text=True)
+    assert output == "/root\n"
+
+
+@pytest.mark.parametrize("prefix", ["sudo -n ", ""])
+def test_a_reply_matches_a_probe_that_contains_quotes(prefix):
+    line = prefix + shlex.join(["/bin/sh", "-c", "shop check 'a b'"])
+    assert is_meant_for_line(re.compile("shop check 'a b'"), line)
+    assert is_meant_for_line(re.compile(f"^{re.escape(line)}$"), line)
+    assert not is_meant_for_line(re.compile("shop check 'a c'"), line)
 
 
 @live_test()

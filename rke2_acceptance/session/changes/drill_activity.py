@@ -12,9 +12,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.queries.milestones import LOCKING
+from rke2_acceptance.queries.milestones import FAULT_CONFIRMED, LOCKING
 from rke2_acceptance.queries.query import Observer
-from rke2_acceptance.queries.requests import HostCommand, KubeChange, KubeExec, KubeGet
+from rke2_acceptance.queries.requests import (
+    HostCommand,
+    KubeChange,
+    KubeExec,
+    KubeGet,
+    format_kube_request,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -23,6 +29,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Request
 
 _LIBRARIES: Final = frozenset({__name__.partition(".")[0], "testinfra"})
+_HOST_MODULES: Final = ("testinfra.", "rke2_acceptance.transport.host")
 _FUNCTIONS_THAT_RUN_ANYTHING: Final = frozenset(
     {"run", "run_expect", "run_test", "check_output", "execute", "run_on_admin_host"}
     | {"send", "refresh", "prefetch", "send_uncached", "stream", "download"}
@@ -37,14 +44,15 @@ class DrillActivity:
     Attributes:
         is_repeat: Whether the alarm of an earlier attempt was open when this one started.
         context: The test's `drill_context`, if it has one.
-        has_logged_step: Whether `run_drill` or the test itself has logged a step.
-        has_own_changes: Whether it may have changed something other than through `run_drill`.
+        has_confirmed_fault: Whether a call of `run_drill` has seen its fault occur.
+        own_change: Describes the first thing that it sent outside `run_drill` and that may have
+            changed something. It is empty if there is none.
     """
 
     is_repeat: bool
     context: DrillContext | None = None
-    has_logged_step: bool = False
-    has_own_changes: bool = False
+    has_confirmed_fault: bool = False
+    own_change: str = ""
 
     @property
     def awaits_recovery(self) -> bool:
@@ -54,26 +62,38 @@ class DrillActivity:
     @property
     def may_have_left_changes(self) -> bool:
         """Return whether a change of this attempt, or of an earlier one, may remain."""
-        return self.is_repeat or self.has_own_changes or self.awaits_recovery
+        return self.is_repeat or bool(self.own_change) or self.awaits_recovery
 
     def record_step(self, title: str) -> None:
         """Record a step that is being logged. Taking the lock does not count."""
-        if title == LOCKING:
-            return
-        self.has_logged_step = True
-        if _find_called_function() != (run_drill.__module__, run_drill.__name__):
-            self.has_own_changes = True
+        if title == FAULT_CONFIRMED:
+            self.has_confirmed_fault = True
+        if title != LOCKING and (run_drill.__module__, run_drill.__name__) not in _list_calls():
+            self.own_change = self.own_change or "a step of its own"
 
     def record_requests(self, requests: Iterable[Request]) -> None:
         """Record requests that are about to be sent, whether or not they will be answered."""
-        if not self.has_own_changes and any(map(_may_change_cluster, requests)):
-            self.has_own_changes = True
+        if not self.own_change:
+            changes = filter(_may_change_cluster, requests)
+            self.own_change = next(map(_describe_change, changes), "")
+
+
+def _describe_change(request: Request) -> str:
+    """Describe a request without its arguments, which may be secret."""
+    if isinstance(request, HostCommand):
+        return f"a command to {request.host}"
+    if isinstance(request, KubeExec):
+        return f"a command to the pod {request.namespace}/{request.pod}"
+    return format_kube_request(request).partition("?")[0]
 
 
 def _may_change_cluster(request: Request) -> bool:
     """Return whether the request that the current thread is sending may change something."""
     if isinstance(request, HostCommand | KubeExec):
-        module, function = _find_called_function()
+        calls = _list_calls()
+        # A test can pass a host's method to a helper, as in `retry_once(partial(host.run, ...))`.
+        host_calls = (call for call in calls if call[0].startswith(_HOST_MODULES))
+        module, function = next(host_calls, calls[0])
         if module == "testinfra.modules.salt":
             return True
         # An observer's query has a `refresh` too.
@@ -86,16 +106,16 @@ def _may_change_cluster(request: Request) -> bool:
     return False
 
 
-def _find_called_function() -> tuple[str, str]:
-    """Return the module and the name of the function through which other code has got here."""
-    called = ("", "")
+def _list_calls() -> list[tuple[str, str]]:
+    """Return the module and name of each function between a test and here, outermost first."""
+    calls = []
     frame = inspect.currentframe()
     while frame is not None:
         module = frame.f_globals.get("__name__", "")
         package = module.partition(".")[0]
         if package in _LIBRARIES:
-            called = (module, frame.f_code.co_name)
+            calls.append((module, frame.f_code.co_name))
         elif package not in sys.stdlib_module_names:
             break
         frame = frame.f_back
-    return called
+    return calls[::-1]

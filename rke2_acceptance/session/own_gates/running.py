@@ -84,9 +84,12 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     if activity.awaits_recovery:
         hint = Fix("do not catch the errors of `run_drill`")
         raise InconclusiveError(Finding("the test ignored that a fault was not undone", hint=hint))
-    if not (activity.has_logged_step or activity.has_own_changes):
-        observed = "the test takes `drill_context`, but it ran no drill and sent no change"
-        hint = Fix("call `run_drill(drill, watch)`, or `pytest.skip` if there is nothing to do")
+    if not (activity.has_confirmed_fault or activity.own_change):
+        observed = "the test takes `drill_context`, but it confirmed no fault and sent no change"
+        hint = Fix(
+            "call `run_drill(drill, watch)` and do not catch its errors, "
+            "or call `pytest.skip` if there is nothing to do"
+        )
         raise InconclusiveError(Finding(observed, hint=hint))
 
 
@@ -125,13 +128,18 @@ def finish_drill(item: pytest.Item, run: Run) -> None:
     passed = {key for key, verdict in run.verdicts.items() if verdict is Verdict.PASS}
     # Any other test that fails may have changed something in a way that the suite cannot see.
     has_context = activity.context is not None or uses_suite_fixture(item, "drill_context")
-    has_left_nothing = (has_context or _was_skipped(attempt)) and not activity.may_have_left_changes
+    is_fully_observed = has_context or _was_skipped(attempt)
     if attempt.key in passed and not activity.awaits_recovery:
         outcome = {"state": "done"}
-    elif has_left_nothing:
+    elif is_fully_observed and not activity.may_have_left_changes:
         outcome = {"state": "done", "why": "it did not pass, but none of its changes remain"}
     else:
         outcome = {"state": "failed"}
+        if is_fully_observed and activity.own_change:
+            run.add_note(
+                f"{get_logged_key(item)} sent {activity.own_change}, which may have changed "
+                "something that the suite has not undone"
+            )
     if not run.log_step(RUNNING_TEST, gate=gate.id, host=_get_host(attempt), **outcome):
         return
     if outcome["state"] == "done":

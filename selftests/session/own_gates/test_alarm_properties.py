@@ -8,6 +8,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
 from random import Random
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -18,7 +19,7 @@ from rke2_acceptance.api import CommandDrill, HostCommand, KubeChange, Step, run
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import Verdict
+from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.session.changes import drills
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
@@ -146,12 +147,19 @@ def act(action, run, context):
         with suppress(*([UndoFailedError] if action == "ignored undo" else [])):
             run_drill(drill, Monitor())
         return
+    if action == "ignored inconclusive drill":
+        commands = {"fault_command": "true", "undo_command": "start-shop", "probe": "probe"}
+        with suppress(InconclusiveError):
+            run_drill(ShopDrill(context, node, **commands, timeout=0), Monitor())
+        return
     {
         "query": lambda: host.exists("shop"),
         "read": lambda: context.read_stdout(HostCommand(TARGET, "hostname", 1)),
         "run": lambda: host.run("own-change"),
         "check_output": lambda: host.check_output("own-change"),
         "file.run": lambda: host.file("/etc").run("own-change"),
+        "retried query": lambda: context.retry_once(partial(host.exists, "shop")),
+        "retried run": lambda: context.retry_once(partial(host.run, "own-change")),
         "client": lambda: run.client.refresh([HostCommand(TARGET, "own-change", 1)]),
         "kube": lambda: run.client.send_uncached(KubeChange("PATCH", "/api/v1/nodes/a", 1)),
         "step": lambda: context.change(Step("change", node, "own-change", 1)),
@@ -257,6 +265,10 @@ def test_no_other_drill_starts_while_a_change_may_remain_and_a_pass_leaves_no_al
         (["run"], "pass", True, "PASS", False),
         (["step"], "pass", True, "PASS", False),
         (["ignored undo"], "pass", True, "UNKNOWN", True),
+        (["ignored inconclusive drill"], "pass", True, "UNKNOWN", False),
+        (["ignored inconclusive drill", "drill"], "pass", True, "PASS", False),
+        (["retried query"], "skip", True, "UNKNOWN", False),
+        (["retried run"], "skip", True, "UNKNOWN", True),
         *(([change, "drill"], "skip", True, "UNKNOWN", True) for change in OWN_CHANGES),
     ],
 )
@@ -267,6 +279,21 @@ def test_only_evidence_ends_the_alarm(actions, ending, has_context, verdict, has
     assert attempt_drill(run, actions, ending, has_context=has_context) == verdict
     assert bool(ledger.state.open_undos) is has_alarm
     assert bool(site.latch) is has_alarm
+
+
+@pytest.mark.parametrize(
+    ("action", "description"),
+    [
+        ("run", f"a command to {TARGET}"),
+        ("kube", "PATCH /api/v1/nodes/a"),
+        ("step", "a step of its own"),
+    ],
+)
+def test_a_note_names_what_keeps_the_alarm_open_after_the_undo(action, description):
+    site = Site()
+    run = start_run(site, Ledger(site))
+    attempt_drill(run, [action, "failing drill"], "pass", has_context=True)
+    assert run.notes[-1].startswith(f"{KEY} sent {description}, which may have changed")
 
 
 @pytest.mark.parametrize("is_colleague", [False, True])

@@ -379,9 +379,14 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     yield "runbook", gate.section
     yield "STOP if", gate.stop
     yield "deviation", gate.deviation or ""
-    yield "check first", _ENDPOINT_CAUSES if Cause.ENDPOINT_DOWN in gate.symptom_of else ""
+    needs_endpoint = Cause.ENDPOINT_DOWN in gate.symptom_of
+    yield "check first", _ENDPOINT_CAUSES if needs_endpoint else ""
     for rollback in group_by_rollback([gate.id], graph):
-        yield from _label_first_lines(rollback.rows)
+        if needs_endpoint:
+            command = f"{COMMAND_NAME} explain {gate.phase.value}"
+            yield "escalation", f"Only when both are ruled out, see `{command}`."
+        else:
+            yield from _label_first_lines(rollback.rows)
     yield "plan", f"{COMMAND_NAME} plan {gate.id}"
     authorization = " --authorize=NAME" if gate.needs_authorization else ""
     attestation = f" --operator=NAME --attest='{gate.id}=TEXT'" if gate.attested else ""

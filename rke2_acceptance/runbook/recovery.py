@@ -38,7 +38,8 @@ _WIPE: Final = "remove `/etc/rancher/rke2`, `/var/lib/rancher/rke2` and `/var/li
 _SERVERS: Final = _build_rollback(
     danger=(
         "The wipe destroys etcd's data, the local snapshots, the certificates and the token. It is "
-        "for a bring-up that failed, never for a cluster that holds anything you need."
+        "for a bring-up that failed, never for a cluster that holds anything you need. "
+        "A stopped service, a wrong `tls-san` and a fault of keepalived need no wipe."
     ),
     steps=(
         f"Wipe one server at a time: run `sudo systemctl stop rke2-server`, then {_WIPE}.",

@@ -45,9 +45,14 @@ _POD_CAUSES: Final = frozenset(
 _SETTINGS_FILE: Final = re.compile(r"(?:/etc/rancher/rke2/|\bconfig\.yaml)[\w./*-]*(?<!\.)")
 _SETTINGS_CHANGE: Final = re.compile(
     r"(?i)\b(?:set|correct|add|remove|change|copy|use|give|make)\b.*"
-    rf"(?:{_SETTINGS_FILE.pattern}|RKE2's configuration"
+    rf"(?:{_SETTINGS_FILE.pattern}|RKE2's configuration|the quoted line"
     r"|`(?:[\w-]+-(?:arg|cidr|ip|name|san|address|label|taint)|cni|server|token)`)"
 )
+_HAND_EDIT: Final = re.compile(
+    rf"(?<! is) (?:in|from|to) {_SETTINGS_FILE.pattern}"
+    r"|(?i:(?:^|[,;]? and |[,;]? )(?:then )?restart (?:rke2|it\b|them\b).*?(?=\. |\.?$))"
+)
+"""The file and the restart in a repair, both of which are left to the role."""
 
 
 @dataclass
@@ -252,8 +257,13 @@ def refer_to_role(explanation: Explanation, cluster: Cluster) -> Explanation:
     if node is None or not any(map(_SETTINGS_CHANGE.search, explanation.fix)):
         return explanation
     role = "rke2-server" if node.role is Role.CONTROL_PLANE else "rke2-agent"
+    advice = f"Correct the {role} role's variables and apply it again, to one node at a time"
+    if not any(_SETTINGS_CHANGE.match(step.partition(". ")[0]) for step in explanation.fix):
+        # The fault may be in the host or its data, which the role does not repair.
+        note = f"Change no setting of RKE2 by hand. If one is wrong: {advice}."
+        return msgspec.structs.replace(explanation, fix=(note, *explanation.fix))
     steps = [
-        reword(step, re.sub(rf" in {_SETTINGS_FILE.pattern}", "", step)) for step in explanation.fix
+        reword(step, _HAND_EDIT.sub("", step).replace("..", ".").lstrip(". "))
+        for step in explanation.fix
     ]
-    first = f"Correct the {role} role's variables and apply it again, never the host by hand:"
-    return msgspec.structs.replace(explanation, fix=(first, *steps))
+    return msgspec.structs.replace(explanation, fix=(f"{advice}:", *filter(None, steps)))

@@ -31,6 +31,7 @@ PHASE_C = ("C.1", "C.2", *(f"C.3[{name}]" for name in CONTROL_PLANES), "C.4", "C
 PHASE_E = ("E.2", "E.3", "E.4", "E.5")
 WORKER = "rke-platform01"
 PHASE_D = (f"D.1[{WORKER}]", "D.2", f"D.5[{WORKER}]", f"D.6[{WORKER}]")
+CONFIG_EXIT = "Keepalived_vrrp exited with permanent error CONFIG. Terminating"
 TWO_CLUSTERS = {"etcd-two-clusters": ["rke-cp02", "rke-cp03"]}
 TWO_HOLDERS = {"vip-held-by": ["rke-cp01", "rke-cp03"]}
 
@@ -244,8 +245,17 @@ def test_the_card_quotes_the_journal_of_keepalived(run_gates):
 @pytest.mark.parametrize(
     ("lines", "decisive"),
     [
-        (["Starting Keepalived v2.2.8", "Unable to read x", "pid 7 exited: permanent error"], 1),
-        (["Unable to read x", "Starting Keepalived v2.2.8", "code=killed, status=9/KILL"], 2),
+        (["Starting Keepalived v2.2.8", "Unable to read configuration file x", CONFIG_EXIT], 1),
+        (["Unable to load ipset library", "(x: Line 3) Unknown keyword 'a'", CONFIG_EXIT], 1),
+        (["(x: Line 3) Unknown keyword 'a'", "Main process exited, code=killed, status=9/KILL"], 1),
+        (["Configuration file /etc/x", "Warning - keepalived has no configuration to run"], 1),
+        (
+            ["Configuration file 'x' is not a regular non-executable file", CONFIG_EXIT],
+            0,
+        ),
+        (["Can't open PID file /run/keepalived.pid (yet?): No such file or directory", ""], 1),
+        (["VRRP child process(7) died: Respawning", "Stopping", ""], 2),
+        ([CONFIG_EXIT, "Starting Keepalived v2.2.8", "code=killed, status=9/KILL"], 2),
         (["(keepalived.conf: Line 9) auth_pass hunter2", "pid 7 exited with permanent error"], 1),
         (["Starting Keepalived v2.2.8", "Stopping", ""], 2),
     ],
@@ -277,6 +287,27 @@ def test_gates_name_only_causes_and_gates_that_exist():
         for name in gate.symptom_of
     }
     assert names <= {*Cause, *(gate.id for gate in GATES)}
+
+
+@pytest.mark.parametrize(
+    ("steps", "remaining"),
+    [
+        (["Correct `cni`. Then restart rke2-server.service."], "Correct `cni`."),
+        (["Correct `cni`", "Then restart RKE2 on one node at a time."], "Correct `cni`"),
+        (["set `cni` in /etc/rancher/rke2/config.yaml, and restart RKE2"], "set `cni`"),
+        (["Remove `cni` from /etc/rancher/rke2/config.yaml. Then restart it."], "Remove `cni`."),
+    ],
+)
+def test_the_repair_of_a_role_has_no_restart_by_hand(shared_lab, steps, remaining):
+    explanation = Explanation("rke-cp03", fix=tuple(steps))
+    assert refer_to_role(explanation, shared_lab.cluster).fix[1:] == (remaining,)
+
+
+def test_a_repair_of_the_host_keeps_its_restart(shared_lab):
+    step = "Turn swap off, or remove fail-swap-on from `kubelet-arg`. Then restart RKE2."
+    note, kept = refer_to_role(Explanation("rke-cp03", fix=(step,)), shared_lab.cluster).fix
+    assert note.startswith("Change no setting of RKE2 by hand")
+    assert kept == step
 
 
 def test_a_setting_is_corrected_in_the_role_and_not_on_the_host(shared_lab):

@@ -23,7 +23,7 @@ def explained(capsys, monkeypatch):
 @pytest.mark.parametrize(
     ("name", "rollback", "marker"),
     [
-        ("B.1", "systemctl stop rke2-server", "gate_b"),
+        ("B.8", "systemctl stop rke2-server", "gate_b"),
         ("c", "systemctl stop rke2-server", "gate_c"),
         ("D.4", "systemctl stop rke2-agent", "gate_d2"),
         ("E.3", "helm uninstall cilium", "gate_e"),
@@ -40,6 +40,16 @@ def test_explain_warns_before_it_gives_the_rollback(explained, name, rollback, m
     parts = ("1. Fix forward", "4. As a last resort", " danger ", rollback, f"-m {marker}`")
     positions = [text.rindex(part) for part in parts]
     assert positions == sorted(positions)
+
+
+@pytest.mark.parametrize(("name", "phase"), [("B.1", "b"), ("C.2", "c")])
+def test_a_gate_that_a_wrong_certificate_fails_offers_no_wipe(explained, name, phase):
+    text = explained(name)
+
+    assert "wipe" not in text.lower()
+    assert text.index("`tls-san`") < text.lower().index(f"explain {phase}`")
+    phase_text = explained(phase)
+    assert phase_text.index("need no wipe") < phase_text.index("Wipe one server")
 
 
 def test_every_gate_but_the_preconditions_has_a_rollback():

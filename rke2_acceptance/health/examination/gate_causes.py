@@ -48,11 +48,17 @@ _JOURNAL_COMMAND: Final = (
 )
 _KEEPALIVED_START: Final = re.compile(r"Starting [Kk]eepalived")
 _KEEPALIVED_ERRORS: Final = (
-    re.compile(r"doesn't exist|[Nn]on-existent|Unable to|[Cc]annot |can't |No such file"),
-    re.compile(r"Line \d+\)|unmet condition|Condition check"),
-    re.compile(r"permanent error|died|code=(?:killed|dumped|exited)"),
+    re.compile(r"interface .* doesn't exist|Non-existent interface|daemon is already running"),
+    re.compile(r"(?:Unable|Failed) to \w+ configuration file|Configuration file '"),
+    re.compile(r"no configuration to run|unmet condition|Condition check"),
+    re.compile(r"exited due to|code=(?:killed|dumped)"),
+    re.compile(r"Line \d+\)"),
+    re.compile(r"permanent error|died: Exiting|code=exited"),
 )
-"""What explains why keepalived does not run, from the most specific to the least."""
+"""What explains why keepalived does not run, from the most specific to the least.
+
+keepalived survives many errors, such as a library that it cannot load and most wrong lines.
+"""
 _NO_HAND_EDITS: Final = "Do not install or edit anything by hand."
 
 
@@ -337,8 +343,8 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
         step = f"Find out whether it is meant to be off. If not, run {start} there."
     elif is_site:
         step = (
-            "If its journal shows a wrong setting, correct the keepalived role's variables and "
-            f"apply the role again. Otherwise run {start} there."
+            "If its journal shows a wrong setting, correct the keepalived role's variables. "
+            f"In either case, apply the role again. {_NO_HAND_EDITS}"
         )
     else:
         step = f"Correct what its journal reports, and then run {start} there."

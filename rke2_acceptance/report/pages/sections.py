@@ -105,13 +105,13 @@ def select_rollbacks(
     """Return the rollbacks that the failed gates may need, each with the ids of those gates.
 
     A FREEZE, an open undo and an exposed credential have their own instructions, which a rollback
-    would contradict.
+    would contradict. A card that has a repair needs no rollback.
     """
     if log.open_undos:
         return {}
     stops = (card for card in cards if card.status is CardStatus.STOP and not card.is_urgent)
     return gates.group_by_rollback(
-        (record.gate for card in stops for record in card.records), graph
+        (record.gate for card in stops if "fix" not in card.rows for record in card.records), graph
     )
 
 

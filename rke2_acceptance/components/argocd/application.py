@@ -231,7 +231,8 @@ def _check_status_is_recent(
     if not _COMMIT_SHA.fullmatch(revision := application.status.sync.revision):
         refresh = format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
         yield Finding(
-            f"{application} is Synced to {excerpt(revision)}, which is not a commit",
+            f"{application} is Synced, but its revision is not a commit",
+            details=[f"its status.sync.revision is {excerpt(revision) if revision else 'empty'}"],
             hint=Diagnose(refresh),
         )
     if application.read_interval is None or isinstance(clock, Unknown):

@@ -254,7 +254,9 @@ def _check_connection_is_recent(
         )
     elif (attempted_at := json_models.parse_optional_time(state.attempted_at)) is None:
         yield Finding(
-            "argocd does not report when it tested the repository (attemptedAt)", hint=hint
+            "argocd does not report when it tested the repository (attemptedAt)",
+            details=[f"the connection is {state.status}, but that may be an old result"],
+            hint=Diagnose(format_argocd_hint(cluster, "repo", "list", "--refresh", "hard")),
         )
     elif isinstance(clock, Unknown):
         yield format_findings([clock.reason], "the repository's state may be stale")

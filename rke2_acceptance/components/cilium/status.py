@@ -8,6 +8,7 @@ short timeout and is retried, and the errors in an incomplete report still count
 from __future__ import annotations
 
 import re
+import shlex
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -19,7 +20,7 @@ from rke2_acceptance.components.pods.placement import check_node_names_registere
 from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import format_count
+from rke2_acceptance.messages.text import format_count, sanitize
 from rke2_acceptance.queries import commands, json_models
 from rke2_acceptance.queries.findings import (
     Diagnose,
@@ -318,11 +319,11 @@ def describe_problems(
     ]
     counts = ((len(errors), "error"), (len(warnings), "warning"))
     message = f"{subject} has {' and '.join(format_count(*count) for count in counts if count[0])}"
-    return Finding(
-        message,
-        details=map(excerpt, messages[:_MAX_DETAIL_LINES]),
-        hint=format_cilium_status_hint(cluster),
-    )
+    hint = format_cilium_status_hint(cluster)
+    if pod != component:
+        # The status has already been quoted, and it does not name the pod's node.
+        hint = Diagnose(f"kubectl -n kube-system describe pod {shlex.quote(sanitize(pod, 253))}")
+    return Finding(message, details=map(excerpt, messages[:_MAX_DETAIL_LINES]), hint=hint)
 
 
 def check_cilium_deployments(

@@ -317,9 +317,8 @@ def _check_member_list(
         if not member.started:
             yield build_finding("an etcd member has not started")
         elif member.learner:
-            yield build_finding(
-                "an etcd member is a learner", ", ".join(owners), "expected a voter"
-            )
+            expected = "expected a voter" if owners else "and is on no node of the inventory"
+            yield build_finding("an etcd member is a learner", ", ".join(owners), expected)
         elif len(owners) != 1:
             owner_names = " and ".join(owners) or "no control plane of the inventory"
             yield build_finding(f"an etcd member belongs to {owner_names}", ", ".join(owners))

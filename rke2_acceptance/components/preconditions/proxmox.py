@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import CommandResult, Result
 
 SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"
+_ATTEST_HINT = "if the lead accepts that, remove `proxmox` from the inventory and attest the VMs"
 _BIRTH_TIME_LINE = re.compile(r"(?P<seconds>[1-9]\d{8,10}) directory\n?")
 
 _SNAPSHOT_LINE = re.compile(
@@ -115,7 +116,12 @@ def _read_directory_birth_time(
     host: str, stat_result: Result, unit_result: Result
 ) -> datetime | None:
     """Return when the directory was created, or None if it is missing and RKE2 never ran."""
-    if not is_file_missing(require_executed(stat_result)):
+    output = require_executed(stat_result)
+    if output.rc == 0 and output.text.strip() == "0 directory":
+        message = "its file system records no creation times, so RKE2's first start is unknown"
+        details = ["the VMs' snapshots must be older than that start"]
+        raise InconclusiveError(Finding(message, where=host, details=details, hint=_ATTEST_HINT))
+    if not is_file_missing(output):
         return parse_stdout(require_success(stat_result), parse_directory_birth_time)
     server = units.read_unit(unit_result)
     if server.started or server.active not in {"inactive", "failed"}:
@@ -322,8 +328,7 @@ def _check_taken_before_start(
             f"the order is unknown: the server's directory on {server_start.node} was recreated"
         )
         # This is permanent once the first server has been replaced.
-        hint = "if the lead accepts that, remove `proxmox` from the inventory and attest the VMs"
-        raise InconclusiveError(finding(message, hint=hint))
+        raise InconclusiveError(finding(message, hint=_ATTEST_HINT))
     return ()
 
 

@@ -282,10 +282,10 @@ def check_secret_encrypted(stored: StoredSecret) -> Findings:
         hint = f"look for /registry/secrets/{stored.secret} with etcdctl"
         raise InconclusiveError(Finding(f"{name} has no value in etcd", hint=Diagnose(hint)))
     if stored.raw.storage_format is StorageFormat.OTHER:
-        message = "etcd stores the Secret neither as aescbc, secretbox nor plaintext"
-        raise InconclusiveError(
-            Finding(message, details=[*details, name], hint="find out who wrote it")
-        )
+        message = "what etcdctl printed for the Secret is neither aescbc, secretbox nor plaintext"
+        details += [name, "another provider may encrypt it, or etcdctl printed more than the value"]
+        hint = Diagnose("on each server: sudo rke2 secrets-encrypt status")
+        raise InconclusiveError(Finding(message, details=details, hint=hint))
     return ()
 
 

@@ -186,10 +186,11 @@ def _build_misplaced_vip_finding(
 ) -> Finding:
     """Return the finding that the virtual IP is not where it is expected."""
     holders = ", ".join(status.holders)
+    involved = dict.fromkeys([nodes[0].name, *status.holders])
     return Finding(
         f"the VIP is on {holders or 'no node'}",
         where=holders,
         expected=f"{expectation} {_format_names(nodes)}",
         details=format_vip_locations(status),
-        hint=Diagnose(f"on {nodes[0].name}: sudo journalctl -u keepalived -n 50"),
+        hint=Diagnose(f"on {', '.join(involved)}: sudo journalctl -u keepalived -n 50"),
     )

@@ -174,6 +174,14 @@ def test_an_unreachable_node_does_not_hide_the_others():
     assert isinstance(snapshots.first_start.cluster_created, Unknown)
 
 
+def test_a_file_system_without_creation_times_is_named_as_the_reason():
+    outputs = healthy_outputs() | {SERVER_DATA_DIRECTORY: (b"0 directory\n", b"", 0)}
+    first_start = Proxmox(CLUSTER, CannedClient(**outputs)).snapshots().first_start
+    assert first_start is not None
+    assert isinstance(first_start.directory_created, Unknown)
+    assert "records no creation times" in first_start.directory_created.reason
+
+
 def test_a_description_in_another_encoding_is_tolerated():
     latin = TREE.replace("before", "avant\xe9").encode("latin-1")
     snapshots = Proxmox(

@@ -190,7 +190,10 @@ def split_concatenation(expression: Any) -> list[Any] | None:
 
 def format_ruleset_hint(host: str) -> str:
     """Return a hint that says where the rules come from and how to list them on the host."""
-    return Diagnose(f"the role nat_gateway renders the rules; on {host}: sudo nft list ruleset")
+    return Diagnose(
+        "the role nat_gateway renders its own tables, but not those of iptables, such as `ip nat`; "
+        f"on {host}: sudo nft list ruleset"
+    )
 
 
 class MatchResult(IntEnum):

@@ -289,6 +289,7 @@ class _ClusterBuilder:
             supervisor_port=network["supervisor_port"],
             cni=network["cni"] or (Cni.CILIUM if Part.CILIUM in self._parts else Cni.CANAL),
             domain=network["domain"],
+            is_cni_named=bool(network["cni"]) or Part.CILIUM in self._parts,
         )
 
     def _build_tofu(self, tofu: Section) -> Tofu:

@@ -35,10 +35,13 @@ from rke2_acceptance.preflight.path_hosts import (
 from rke2_acceptance.preflight.path_plan import TCP, Port
 from rke2_acceptance.preflight.paths import check_paths, plan_paths, serialize_paths
 from rke2_acceptance.preflight.pod_network import (
+    DEFAULT_PORTS,
     PodNetwork,
     build_chart_config_request,
+    build_cilium_config_request,
     describe_pod_network,
     read_pod_network,
+    read_separate_network,
 )
 from rke2_acceptance.queries.context import collect_findings, node_cause
 from rke2_acceptance.queries.findings import Finding, Fix, Level
@@ -56,8 +59,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _CHECK: Final = "preflight"
+_ONE_ADDRESS: Final = "only the first address of a dual-stack node is tested"
 _ADD_SSH: Final = "every named server joins another one; name a running server with --ssh SERVER"
-_DEFAULT_PORTS: Final = "the plugin's settings are not known, so {}'s default ports were tested"
 _PEER_AGENTS: Final = 2
 _MAX_LOGGED_FINDINGS: Final = 500
 
@@ -246,6 +249,9 @@ class Preflight:
         yield from check_ignored_keys(machine.node, machine.startup)
         if machine.host.is_server:
             yield from comparisons.check_range_families(machine)
+            yield from comparisons.check_server_role(machine, len(self._ctx.cluster.nodes))
+        if machine is first and self._knows_all_servers and self._ctx.cluster.workers:
+            yield from comparisons.check_control_plane_is_whole(self._servers)
         if machine is first and not machine.has_joined:
             yield from comparisons.check_datastore(machine, len(self._ctx.cluster.control_planes))
         if get_value(machine.settings, "datastore-endpoint") and not machine.has_joined:
@@ -330,7 +336,11 @@ class Preflight:
         if not machines[1:]:
             return findings
         hosts = [build_path_host(machine) for machine in machines]
+        server = self._find_deciding_server()
+        is_dual_stack = server is not None and len(get_items(server.settings, "cluster-cidr")) > 1
         for machine, host in zip(machines, hosts, strict=True):
+            if is_dual_stack or get_items(machine.settings, "node-ip")[1:]:
+                self._skip("the paths of the second address", machine.name, _ONE_ADDRESS)
             for portion, reason in list_untested_addresses(machine, host):
                 self._skip(portion, machine.name, reason)
         report = check_paths(self._ctx, hosts, doubt_other_interface(self._pod_network, machines))
@@ -345,33 +355,38 @@ class Preflight:
             self._leave_out(portion, reason)
         return [*link_to_blocked_paths(findings, report, machines, hosts), *report.findings]
 
+    def _choose_cni(self, server: Machine | None) -> tuple[Cni, bool]:
+        """Return the network plugin, and whether RKE2's own chart will install it."""
+        cluster = self._ctx.cluster
+        if server and server.host.cni in set(Cni):
+            is_disabled = f"rke2-{server.host.cni}" in get_items(server.settings, "disable")
+            return Cni(server.host.cni), not is_disabled
+        if server or cluster.has(Part.RUNBOOK_SITE):
+            return cluster.network.cni, False
+        return cluster.network.cni if cluster.sha256 or cluster.discovered else Cni.CANAL, True
+
     @cached_property
     def _pod_network(self) -> PodNetwork:
-        """Return the ports of the pod network, which are a guess unless the settings give them."""
-        cluster = self._ctx.cluster
+        """Return the ports of the pod network, which are a guess unless the plugin is known."""
+        ctx = self._ctx
         server = self._find_deciding_server()
-        is_runbook = cluster.has(Part.RUNBOOK_SITE)
-        if server and server.host.cni in set(Cni):
-            query = read_pod_network(
-                self._ctx,
-                Cni(server.host.cni),
-                self._servers,
-                has_api=self._find_api_server() is not None,
-                ip_version=server.address.version if server.address else 4,
-            )
-            network = run_queries(self._ctx.client, {"network": query})["network"]
-            if f"rke2-{server.host.cni}" in get_items(server.settings, "disable"):
-                network = network.as_guess("the plugin's bundled chart is disabled")
-        elif cluster.sha256 or cluster.discovered:
-            network = describe_pod_network(cluster.network.cni)
+        cni, is_bundled = self._choose_cni(server)
+        has_api = self._find_api_server() is not None
+        is_runbook = cni is Cni.CILIUM and ctx.cluster.has(Part.RUNBOOK_SITE)
+        if is_bundled:
+            address = (server or self._machines[0]).address
+            version = address.version if address else 4
+            query = read_pod_network(ctx, cni, self._servers, has_api=has_api, ip_version=version)
+            network = run_queries(ctx.client, {"network": query})["network"]
+            if not (server or ctx.cluster.network.is_cni_named):
+                network = network.as_guess(network.doubt or DEFAULT_PORTS.format(cni.title()))
+        elif is_runbook:
             # The runbook installs Cilium with VXLAN.
-            if network.ports and not (is_runbook and cluster.has(Part.CILIUM)):
-                network = network.as_guess(_DEFAULT_PORTS.format(network.cni.title()))
-        elif server:
-            network = describe_pod_network(Cni.OTHER)
+            network = describe_pod_network(cni)
         else:
-            network = describe_pod_network(Cni.CANAL).as_guess(_DEFAULT_PORTS.format("Canal"))
-        if is_runbook and network.cni is Cni.CILIUM:
+            query = read_separate_network(ctx, cni, has_api=has_api)
+            network = run_queries(ctx.client, {"network": query})["network"]
+        if is_runbook:
             hubble = Port(TCP, HUBBLE_PORT, "Hubble's flows", is_required=False)
             network = replace(network, ports=(*network.ports, hubble))
         return network
@@ -420,4 +435,6 @@ def plan_preflight(sandbox: DryRunSandbox) -> None:
     planner.add_note("the servers' manifests that have a HelmChartConfig are read")
     with planner.only_if("a server runs, and its network plugin is one that RKE2 bundles"):
         planner.send([build_chart_config_request(cluster, make_placeholder("chart"))])
+    with planner.only_if("a server runs, and Cilium was installed separately"):
+        planner.send([build_cilium_config_request(cluster)])
     plan_paths(planner, cluster)

@@ -243,6 +243,34 @@ def check_datastore(first: Machine, server_count: int) -> Iterator[Finding]:
     yield Finding(f"it has `disable-etcd` but no `server`, {result}", code="no-etcd", level=level)
 
 
+def check_server_role(server: Machine, node_count: int) -> Iterator[Finding]:
+    """Yield a finding for each setting with which a server exits, or serves no other node."""
+    settings = server.settings
+    if get_value(settings, "datastore-endpoint") and is_enabled(settings, "disable-apiserver"):
+        observed = "it has both `datastore-endpoint` and `disable-apiserver`, which RKE2 refuses"
+        yield Finding(observed, code="invalid-setting")
+    address = get_value(settings, "bind-address")
+    if node_count > 1 and not server.has_joined and re.fullmatch(r"127\.[0-9.]+|::1", address):
+        observed = f"its `bind-address` is {address}, so no other node can reach its supervisor"
+        yield Finding(observed, code="invalid-setting")
+
+
+def check_control_plane_is_whole(servers: Sequence[Machine]) -> Iterator[Finding]:
+    """Yield a warning if a component runs on none of the servers, to which more may be added."""
+    keys = [
+        f"`{key}`"
+        for key in ("disable-apiserver", "disable-controller-manager", "disable-scheduler")
+        if all(is_enabled(server.settings, key) for server in servers)
+    ]
+    if keys:
+        yield Finding(
+            f"every server has {', '.join(keys)}, so the cluster would run no workloads",
+            code="invalid-setting",
+            hint=Fix("Add a server that runs the rest of the control plane.", Effect.HARMLESS),
+            level=Level.WARN,
+        )
+
+
 def _supports_sqlite(version: Rke2Version) -> bool:
     """Return whether this release starts with `disable-etcd` and without `server`."""
     minor = (version.major, version.minor)

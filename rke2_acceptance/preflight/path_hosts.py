@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.setting_keys import get_items
 from rke2_acceptance.components.nodes.start_rules.network_rules import list_site_addresses
 from rke2_acceptance.preflight.join import get_supervisor
 from rke2_acceptance.preflight.path_findings import find_other_addresses
 from rke2_acceptance.preflight.path_plan import TCP, PathHost
+from rke2_acceptance.preflight.pod_network import FIRST_FOUND
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.components.nodes.start_rules.host_facts import Addresses
+    from rke2_acceptance.inventory.access import IpAddress
     from rke2_acceptance.preflight.machines import Machine
     from rke2_acceptance.preflight.path_plan import Path
     from rke2_acceptance.preflight.paths import PathReport
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.findings import Finding
 
 _OTHER_INTERFACE: Final = (
-    "the chart's values choose the tunnel's interface, but only the nodes' addresses were tested"
+    "the tunnel may use another interface, but only the nodes' addresses were tested"
 )
 
 
@@ -68,8 +70,6 @@ def build_path_host(machine: Machine) -> PathHost:
 
 def list_untested_addresses(machine: Machine, host: PathHost) -> Iterator[tuple[str, str]]:
     """Yield a portion and a reason for each address in the settings that the test leaves out."""
-    if get_items(machine.settings, "node-ip")[1:]:
-        yield "the paths of the second address", "only the first address in `node-ip` is tested"
     if not (machine.is_checked or machine.host.runs_api_server):
         return
     for address in machine.public_addresses:
@@ -82,13 +82,30 @@ def list_untested_addresses(machine: Machine, host: PathHost) -> Iterator[tuple[
 
 
 def doubt_other_interface(network: PodNetwork, machines: Iterable[Machine]) -> PodNetwork:
-    """Return the network as a guess if its values may move the tunnel off the nodes' addresses."""
-    for machine in machines if network.interface else ():
+    """Return the network with a doubt if the tunnel may not use the nodes' addresses."""
+    for machine in machines if network.interfaces else ():
         devices = {own.ip: device for own, device in _get_addresses(machine).items()}
-        has_choice = len(set(devices.values())) > 1
-        if has_choice and machine.address and devices.get(machine.address) != network.interface:
-            return network.as_guess(_OTHER_INTERFACE)
+        address = machine.address
+        if address is None or len(set(devices.values())) < 2:
+            continue
+        if any(_selects(text, devices.get(address), address) for text in network.interfaces):
+            continue
+        # The default chooses no other interface on purpose, so a blocked tunnel still fails.
+        is_default = network.interfaces == (FIRST_FOUND,)
+        ports = tuple(
+            port if is_default or port.protocol == TCP else replace(port, is_required=False)
+            for port in network.ports
+        )
+        return replace(network, ports=ports, doubt=network.doubt or _OTHER_INTERFACE)
     return network
+
+
+def _selects(selector: str, device: str | None, address: IpAddress) -> bool:
+    """Return whether the text names the device, or a range that has its address."""
+    try:
+        return address in ip_network(selector, strict=False)
+    except ValueError:
+        return selector == device
 
 
 def link_to_blocked_paths(

@@ -84,8 +84,11 @@ def check_paths(ctx: Context, hosts: Sequence[PathHost], network: PodNetwork) ->
     """
     test = _PathTest(ctx, hosts)
     usable = test.inspect()
-    test.note_tunnel_limits(network)
     paths = plan_paths_between(hosts, network.ports)
+    if not (network.doubt or any(path.port.protocol == UDP for path in paths)):
+        doubt = "there is no tunnel, and the routing of the pods' addresses cannot be tested yet"
+        network = replace(network, doubt=doubt)
+    test.note_tunnel_limits(network)
     outcomes = test.run([path for path in paths if {path.source, path.target} <= usable])
     findings, explanations = build_findings(outcomes, {host.node.name: host for host in hosts})
     by_path = {replace(path, size=0): outcome for path, outcome in outcomes.items()}
@@ -168,7 +171,7 @@ class _PathTest:
             (name for name, link in self._interfaces.items() if link.mtu > _MAX_MTU),
             "the node's address is on the loopback interface",
         )
-        if network.cni in {Cni.CANAL, Cni.FLANNEL} and network.ports and not network.interface:
+        if network.cni in {Cni.CANAL, Cni.FLANNEL} and network.ports and not network.interfaces:
             self._leave_out(
                 "the tunnel on the default route of",
                 (name for name, link in self._interfaces.items() if not link.has_default_route),

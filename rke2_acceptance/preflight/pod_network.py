@@ -6,9 +6,11 @@ The keys and their defaults are those of the charts in rancher/rke2-charts.
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.cilium.release import CONFIG_MAP_NAME, parse_cilium_config
 from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles
 from rke2_acceptance.components.nodes.yaml_file import YamlMapping, parse_yaml_file
 from rke2_acceptance.findings.verdicts import InconclusiveError
@@ -28,6 +30,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.query import Query
 
+DEFAULT_PORTS: Final = "the plugin's settings are not known, so {}'s default ports were tested"
+FIRST_FOUND: Final = "firstFound"
+"""By default, Calico uses the first interface that it finds, whatever the node's address is."""
 _CHART_CONFIGS: Final = "/apis/helm.cattle.io/v1/namespaces/kube-system/helmchartconfigs"
 _MANIFEST_SUFFIXES: Final = (".yaml", ".yml", ".json")
 _FLANNEL_BACKENDS: Final = {
@@ -35,8 +40,6 @@ _FLANNEL_BACKENDS: Final = {
     "wireguard": ("WireGuard", 51820),
     "udp": ("UDP", 8285),
 }
-_CILIUM_CLOUD_MODES: Final = ("eni", "gke", "azure", "alibabacloud")
-_CILIUM_OPTION: Final = re.compile("routing-mode|tunnel.*|enable-wireguard|enable-ipsec")
 _MAX_PORT: Final = 65535
 
 
@@ -46,14 +49,14 @@ class PodNetwork:
 
     Attributes:
         doubt: Why the ports may be wrong or incomplete, or "" if they are certain.
-        interface: What selects the tunnel's interface in the chart's values, or "" if nothing does.
+        interfaces: The names, ranges or methods by which the values select the tunnel's interface.
         needs_node_ranges: Whether it is known to take the pods' addresses from each Node's range.
     """
 
     cni: Cni
     ports: tuple[Port, ...] = ()
     doubt: str = ""
-    interface: str = ""
+    interfaces: tuple[str, ...] = ()
     needs_node_ranges: bool = False
 
     def as_guess(self, doubt: str) -> PodNetwork:
@@ -70,7 +73,7 @@ def describe_pod_network(
     if cni is Cni.OTHER:
         return PodNetwork(cni, doubt="its plugin's ports are not known")
     if cni is Cni.CILIUM:
-        return _describe_cilium(values)
+        return _describe_cilium(_render_cilium_config(values))
     if cni is Cni.CALICO:
         return _describe_calico(values, ip_version)
     return replace(_describe_flannel(cni, values, ip_version), needs_node_ranges=True)
@@ -96,16 +99,20 @@ def _describe_flannel(cni: Cni, values: YamlMapping, ip_version: int) -> PodNetw
     arguments = (text for text in _get_list(flannel, "args") if isinstance(text, str))
     flags = (text.partition("=")[2] for text in arguments if text.startswith("--iface"))
     interface = flannel.get_text("iface") or flannel.get_text("regexIface") or next(flags, "")
-    return PodNetwork(cni, (port,), interface=interface)
+    return PodNetwork(cni, (port,), interfaces=(interface,) if interface else ())
 
 
 def _describe_calico(values: YamlMapping, ip_version: int) -> PodNetwork:
-    """Return Calico's network. Its operator gives a pool IP-in-IP unless that names another."""
+    """Return Calico's network. Its operator gives an IPv4 pool IP-in-IP by default."""
     installation = _get_mapping(values, "installation")
     network = _get_mapping(installation, "calicoNetwork")
     felix = _get_mapping(values, "felixConfiguration")
     pools = [pool for pool in _get_list(network, "ipPools") if isinstance(pool, YamlMapping)]
-    modes = {pool.get_text("encapsulation") or "IPIP" for pool in pools}
+    modes = {
+        pool.get_text("encapsulation") or ("IPIP" if ip_version == 4 else "None")
+        for pool in pools
+        if (":" in pool.get_text("cidr")) == (ip_version == 6)
+    }
     modes = modes or {installation.get_text("backend") or "VXLAN"}
     suffix = "V6" if ip_version == 6 else ""
     has_wireguard = felix.get_text(f"wireguardEnabled{suffix}") == "true"
@@ -129,35 +136,49 @@ def _describe_calico(values: YamlMapping, ip_version: int) -> PodNetwork:
     has_ipip = any(mode.startswith("IPIP") for mode in modes)
     doubt = "Calico uses IP-in-IP, which has no port that could be tested" if has_ipip else ""
     detection = _get_mapping(network, f"nodeAddressAutodetectionV{ip_version}")
-    methods = dict(detection.entries).keys() - {"firstFound", "kubernetes"}
-    interface = detection.get_text("interface") or min(methods, default="")
-    return PodNetwork(Cni.CALICO, tuple(ports), doubt, interface)
+    ranges = [text for text in _get_list(detection, "cidrs") if isinstance(text, str)]
+    method = detection.get_text("interface") or min(dict(detection.entries), default=FIRST_FOUND)
+    interfaces = () if method == "kubernetes" else tuple(ranges or [method])
+    return PodNetwork(Cni.CALICO, tuple(ports), doubt, interfaces)
 
 
-def _describe_cilium(values: YamlMapping) -> PodNetwork:
-    """Return Cilium's network. With WireGuard, its other tunnel runs inside that one."""
+def _render_cilium_config(values: YamlMapping) -> YamlMapping:
+    """Return the relevant options that the chart writes into the ConfigMap cilium-config."""
     encryption = _get_mapping(values, "encryption")
-    is_encrypted = encryption.get_text("enabled") == "true"
-    mode = values.get_text("routingMode")
+    # Whether these select native routing depends on the release. `tunnel` was removed in 1.15.
+    is_mode_uncertain = (
+        values.get_text("tunnel") in {"disabled", "geneve"}
+        or _get_mapping(values, "ipv4").get_text("enabled") == "false"
+        or any(_get_mapping(values, name).get_text("enabled") == "true" for name in ("eni", "gke"))
+    )
+    options = {
+        "routing-mode": values.get_text("routingMode") or ("" if is_mode_uncertain else "tunnel"),
+        "tunnel-protocol": values.get_text("tunnelProtocol"),
+        "tunnel-port": values.get_text("tunnelPort"),
+        f"enable-{encryption.get_text('type') or 'ipsec'}": encryption.get_text("enabled"),
+        "ipam": _get_mapping(values, "ipam").get_text("mode") or "kubernetes",
+    }
+    return YamlMapping([*options.items(), *_get_mapping(values, "extraConfig").entries])
+
+
+def _describe_cilium(config: YamlMapping) -> PodNetwork:
+    """Return the network that the options in the ConfigMap cilium-config select."""
+    mode = config.get_text("routing-mode")
     ports = [Port(TCP, 4240, "Cilium's health checks", is_required=False)]
-    has_wireguard = is_encrypted and encryption.get_text("type") == "wireguard"
+    has_wireguard = config.get_text("enable-wireguard") == "true"
     if has_wireguard:
         ports.append(Port(UDP, 51871, "Cilium's WireGuard tunnel"))
-    elif mode != "native":
-        is_geneve = values.get_text("tunnelProtocol") == "geneve"
+    if mode != "native":
+        is_geneve = config.get_text("tunnel-protocol") == "geneve"
         name, number = ("Geneve", 6081) if is_geneve else ("VXLAN", 8472)
-        ports.append(Port(UDP, _get_port(values, "tunnelPort", number), f"Cilium's {name} tunnel"))
-    needs_ranges = _get_mapping(values, "ipam").get_text("mode") in {"", "kubernetes"}
+        number = _get_port(config, "tunnel-port", number)
+        # Inside WireGuard, this tunnel passes the network's firewalls, but not the target's own.
+        ports.append(Port(UDP, number, f"Cilium's {name} tunnel", is_required=not has_wireguard))
+    needs_ranges = config.get_text("ipam") == "kubernetes"
     network = PodNetwork(Cni.CILIUM, tuple(ports), needs_node_ranges=needs_ranges)
-    if is_encrypted and not has_wireguard:
+    if config.get_text("enable-ipsec") == "true":
         return network.as_guess("Cilium uses IPsec, which has no port that could be tested")
-    # What these select depends on the release of Cilium. `tunnel` was removed in 1.15.
-    clouds = (_get_mapping(values, name).get_text("enabled") for name in _CILIUM_CLOUD_MODES)
-    is_implied = values.get_text("tunnel") in {"disabled", "geneve"} or "true" in clouds
-    options = dict(_get_mapping(values, "extraConfig").entries)
-    if (is_implied and not mode) or any(map(_CILIUM_OPTION.fullmatch, options)):
-        return network.as_guess("the chart's values may choose another backend or port")
-    return network
+    return network if mode else network.as_guess("Cilium's settings may choose another backend")
 
 
 def _get_mapping(parent: YamlMapping, key: str) -> YamlMapping:
@@ -185,6 +206,23 @@ def build_chart_config_request(cluster: Cluster, chart: str) -> KubeGet:
     return KubeGet(f"{_CHART_CONFIGS}/{chart}", cluster.limits.kubectl, secret=True)
 
 
+def build_cilium_config_request(cluster: Cluster) -> KubeGet:
+    """Return the request for the options of a running Cilium."""
+    path = f"/api/v1/namespaces/kube-system/configmaps/{CONFIG_MAP_NAME}"
+    return KubeGet(path, cluster.limits.kubectl)
+
+
+def read_separate_network(ctx: Context, cni: Cni, *, has_api: bool) -> Query[PodNetwork]:
+    """Return the network of a plugin that RKE2's chart does not install."""
+    if cni is Cni.CILIUM and has_api:
+        response = yield build_cilium_config_request(ctx.cluster)
+        with suppress(InconclusiveError, ParseError):
+            options = parse_response(response, parse_cilium_config)
+            return _describe_cilium(YamlMapping(list(options.items())))
+    network = describe_pod_network(cni)
+    return network.as_guess(network.doubt or DEFAULT_PORTS.format(cni.title()))
+
+
 def read_pod_network(
     ctx: Context, cni: Cni, servers: Sequence[Machine], *, has_api: bool, ip_version: int
 ) -> Query[PodNetwork]:
@@ -207,7 +245,7 @@ def read_pod_network(
     except (InconclusiveError, ParseError):
         return default.as_guess(f"the values in the HelmChartConfig {chart} could not be read")
     if len(networks) > 1:
-        return default.as_guess(f"several HelmChartConfigs {chart} differ from each other")
+        return default.as_guess(f"the values for {chart} have several sources, which differ")
     return networks.pop() if networks else default
 
 
@@ -244,10 +282,10 @@ def _list_values(file: PrivateFile, chart: str) -> list[YamlMapping]:
             continue
         spec = _get_mapping(config, "spec")
         content = parse_yaml_file(PrivateFile(file.path, spec.get_text("valuesContent").encode()))
-        values = _get_mapping(spec, "values")
-        if _get_list(spec, "valuesSecrets") or (content.entries and values.entries):
-            raise ParseError("the values have several sources")
-        found.append(content if content.entries else values)
+        if _get_list(spec, "valuesSecrets"):
+            raise ParseError("some of the values are in a Secret")
+        sources = [values for values in (content, _get_mapping(spec, "values")) if values.entries]
+        found += sources or [content]
     return found
 
 

@@ -185,13 +185,14 @@ class Outcome:
         return [command.split()[-1].strip("'") for command in commands if "curl " in command]
 
 
-def judge(*machines, replies=None, objects=None, files=None, paths=None):
+def judge(*machines, replies=None, objects=None, files=None, paths=None, inventory=None):
     """Apply the rules. Hosts have an image archive, and `server` answers if a server runs.
 
     The paths are tested only if `paths` is the client that runs the commands of that test.
+    `inventory` is a cluster whose nodes are replaced by the machines.
     """
     cluster = replace(
-        build_seed("test", None),
+        inventory or build_seed("test", None),
         nodes=tuple(machine.node for machine in machines),
         discovered=False,
     )

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.report.preflight import describe_passed_preflight
 from rke2_acceptance.report.problems import group_by_cause
 from selftests.preflight.described import (
@@ -66,8 +67,8 @@ def pool(encapsulation):
         ("canal", "flannel: {iface: eth0, backendPort: 0}", "8472", False),
         ("canal", "flannel: {backendPort: 4790}", "4790", False),
         ("canal", "flannel: {backend: wireguard}", "51820", False),
-        ("canal", "flannel: {backend: host-gw}", "", False),
-        ("canal", "flannel: {directRouting: true}", "", False),
+        ("canal", "flannel: {backend: host-gw}", "", True),
+        ("canal", "flannel: {directRouting: true}", "", True),
         ("canal", "flannel: {backend: ipip}", "", True),
         ("canal", "flannel: {backendPort: 70000}", "(8472)", True),
         ("canal", "flannel: [", "(8472)", True),
@@ -78,19 +79,30 @@ def pool(encapsulation):
         ("calico", "felixConfiguration: {vxlanPort: 8472}", "8472", False),
         ("calico", "felixConfiguration: {wireguardEnabled: true}", "(4789) 51820", False),
         ("calico", pool("encapsulation: VXLAN"), "4789", False),
-        ("calico", pool("encapsulation: VXLANCrossSubnet"), "", False),
-        ("calico", pool("encapsulation: None"), "", False),
+        ("calico", pool("encapsulation: VXLANCrossSubnet"), "", True),
+        ("calico", pool("encapsulation: None"), "", True),
+        ("calico", pool("encapsulation: VXLAN}, {cidr: 'fd00::/56'"), "4789", False),
+        (
+            "calico",
+            pool("encapsulation: None}, {cidr: 'fd00::/56', encapsulation: VXLAN"),
+            "",
+            True,
+        ),
         ("calico", pool("natOutgoing: Enabled"), "", True),
         ("cilium", "hubble: {enabled: true}\n# routingMode: native", "8472", False),
         ("cilium", "routingMode: tunnel\ntunnel: disabled", "8472", False),
         ("cilium", "encryption: {enabled: false, type: wireguard}", "8472", False),
-        ("cilium", "encryption: {enabled: true, type: wireguard}", "51871", False),
+        ("cilium", "encryption: {enabled: true, type: wireguard}", "(8472) 51871", False),
+        ("cilium", "encryption: {enabled: true, type: ztunnel}", "8472", False),
         ("cilium", "encryption: {enabled: true}", "(8472)", True),
         ("cilium", "tunnelProtocol: geneve", "6081", False),
         ("cilium", "tunnelPort: 8473", "8473", False),
-        ("cilium", "routingMode: native", "", False),
+        ("cilium", "routingMode: native", "", True),
+        ("cilium", "ipv4: {enabled: false}", "(8472)", True),
+        ("cilium", "azure: {enabled: true}", "8472", False),
         ("cilium", "eni: {enabled: true}", "(8472)", True),
-        ("cilium", "extraConfig: {routing-mode: native}", "(8472)", True),
+        ("cilium", "extraConfig: {routing-mode: native}", "", True),
+        ("cilium", "extraConfig: {tunnel-port: 8473}", "8473", False),
     ],
 )
 def test_the_charts_values_choose_the_tunnel(run, cni, values, blocked, is_noted):
@@ -117,6 +129,8 @@ AS_OBJECT = build_object(valuesContent='{"flannel":{"backend":"wireguard"}}')
         ({MANIFEST: json.dumps({"kind": "List", "items": [AS_OBJECT]})}, "51820"),
         ({MANIFEST: json.dumps(build_object(values={"flannel": {"backend": "udp"}}))}, "8285"),
         ({MANIFEST: json.dumps(build_object(valuesSecrets=[{"name": "values"}]))}, "(8472)"),
+        ({MANIFEST: json.dumps(build_object(values={"a": 1}, valuesContent="b: 2"))}, "8472"),
+        ({MANIFEST: f"{WIREGUARD}  values: {{a: 1}}"}, "(8472)"),
         ({MANIFEST: WIREGUARD.replace("kube-system", "default")}, "8472"),
         ({MANIFEST: WIREGUARD.replace("rke2-canal", "rke2-canal-old")}, "8472"),
         ({f"{MANIFEST}.bak": WIREGUARD}, "8472"),
@@ -141,6 +155,56 @@ def test_a_running_cluster_may_have_the_values_only_in_its_api(run):
     assert list_blocked(run(machines, drop_udp, objects={"rke2-canal": AS_OBJECT})) == "51820"
 
 
+def write_inventory(directory, network):
+    path = directory / "cluster.yaml"
+    nodes = "[{name: server-1, role: server, address: 192.0.2.1}]"
+    path.write_text(
+        f"name: test\nparts: []\nssh: {{user: ada}}\nnetwork: {{{network}}}\nnodes: {nodes}\n"
+    )
+    return load_inventory(path)
+
+
+@pytest.mark.parametrize(
+    ("network", "files", "blocked"),
+    [
+        ("cni: calico", {}, "4789"),
+        ("cni: cilium", {}, "8472"),
+        ("cni: canal", {}, "8472"),
+        ("cni: canal", {MANIFEST: WIREGUARD}, "51820"),
+        ("", {}, "(8472)"),
+        ("", {MANIFEST: WIREGUARD}, "(51820)"),
+    ],
+)
+def test_an_inventory_may_name_the_plugin_of_bare_hosts(run, tmp_path, network, files, blocked):
+    machines = (describe("server-1", facts=list_manifests(*files)), describe("agent-1"))
+    outcome = run(machines, drop_udp, files=files, inventory=write_inventory(tmp_path, network))
+    assert list_blocked(outcome) == blocked
+
+
+@pytest.mark.parametrize("config", ["cni: none", "cni: cilium\ndisable: rke2-cilium"])
+@pytest.mark.parametrize(
+    ("data", "blocked"),
+    [
+        ({"routing-mode": "tunnel", "tunnel-protocol": "geneve"}, "6081"),
+        ({"routing-mode": "native"}, ""),
+        ({"routing-mode": "native", "enable-wireguard": "true"}, "51871"),
+        ({}, "(8472)"),
+        (None, "(8472)"),
+    ],
+)
+def test_a_cilium_that_rke2_has_not_installed_is_judged_by_its_config_map(
+    run, tmp_path, config, data, blocked
+):
+    metadata = {"name": "cilium-config", "namespace": "kube-system"}
+    config_map = {"kind": "ConfigMap", "metadata": metadata, "data": data}
+    objects = {} if data is None else {"cilium-config": config_map}
+    machines = describe_pair(config, {}, state="running", is_checked=False)
+    outcome = run(
+        machines, drop_udp, objects=objects, inventory=write_inventory(tmp_path, "cni: cilium")
+    )
+    assert list_blocked(outcome) == blocked
+
+
 def test_a_tunnel_between_subnets_is_needed_if_the_subnets_differ(run):
     files = {MANIFEST: make_chart_config("canal", "flannel: {directRouting: true}")}
     machines = describe_pair("", files, interfaces={"eth0": "192.0.2.1/26"})
@@ -156,6 +220,32 @@ def test_a_tunnel_on_another_interface_is_not_judged_by_the_nodes_address(run, i
     files = {MANIFEST: make_chart_config("canal", f"flannel: {{iface: {interface}}}")}
     machines = describe_pair("", files, interfaces=two_networks(1))
     assert list_blocked(run(machines, drop_udp, files=files)) == blocked
+
+
+@pytest.mark.parametrize(
+    ("detection", "blocked", "is_noted"),
+    [
+        ("", "4789 5473", True),
+        ("kubernetes: NodeInternalIP", "4789 5473", False),
+        ("cidrs: [192.0.2.0/24]", "4789 5473", False),
+        ("cidrs: [10.0.0.0/24]", "(4789) 5473", True),
+        ("canReach: 10.0.0.1", "(4789) 5473", True),
+    ],
+)
+def test_calico_may_choose_another_of_several_interfaces(run, detection, blocked, is_noted):
+    values = f"installation: {{calicoNetwork: {{nodeAddressAutodetectionV4: {{{detection}}}}}}}"
+    files = {MANIFEST: make_chart_config("calico", values)}
+    machines = describe_pair("cni: calico", files, interfaces=two_networks(1))
+    outcome = run(machines, block(DROP, ports={4789, 5473}), files=files)
+    assert list_blocked(outcome) == blocked
+    assert (POD_NETWORK in outcome.unchecked) == is_noted
+
+
+def test_the_second_address_of_a_dual_stack_node_is_named_without_node_ip(run):
+    ranges = "cluster-cidr: 10.42.0.0/16,fd00:42::/56\nservice-cidr: 10.43.0.0/16,fd00:43::/112"
+    server = describe("server-1", TOKEN + ranges, has_ipv6=True)
+    outcome = run((server, describe("agent-1", JOIN, has_ipv6=True)), lambda *_: None)
+    assert "the paths of the second address for server-1, agent-1" in get_last_line(outcome)
 
 
 def get_last_line(outcome):

@@ -22,12 +22,14 @@ from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.start_rules.host_facts import build_script
 from rke2_acceptance.components.nodes.start_rules.host_rules import check_host
 from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.lab.server import LabSettings
 from rke2_acceptance.preflight import paths
 from rke2_acceptance.preflight.check import check_machines
 from rke2_acceptance.preflight.machines import PreflightRequest
+from rke2_acceptance.preflight.pod_network import DEFAULT_PORTS
 from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse
 from selftests.components.nodes.stock_hosts import CONTROLLERS, DATA_DIR, build_host, units
@@ -134,6 +136,16 @@ def run(lab, pattern="", condition=""):
     return reported | {(NOTED, *item) for item in ctx.facts.get("left_out", {}).items()}
 
 
+def run_with_separate_cilium(lab, condition):
+    """Return what `run` does if Cilium was installed neither by RKE2 nor by the runbook."""
+    cluster = replace(lab.cluster, parts=lab.cluster.parts - {Part.RUNBOOK_SITE})
+    files = dict(lab.request.config_files)
+    files["rke-cp01"] = [*files["rke-cp01"], PrivateFile("cni.yaml", b"cni: none")]
+    request = replace(lab.request, config_files=files)
+    changes = {"cluster": cluster, "request": request, "replies": dict(lab.replies)}
+    return run(SimpleNamespace(**vars(lab) | changes), "/configmaps/cilium-config", condition)
+
+
 def write_scenario(directory):
     """Return a scenario in which a stopped, hardened server and a new agent use every part."""
     parameters = {
@@ -176,6 +188,7 @@ def lab(tmp_path_factory):
         sys.setprofile(lambda frame, *_: lab.called.add(frame.f_code.co_qualname))
         try:
             lab.baseline = run(lab)
+            run_with_separate_cilium(lab, "missing")
         finally:
             sys.setprofile(previous)
         lab.sent = set(map(get_text, lab.replies))
@@ -194,6 +207,13 @@ def test_a_part_that_measures_nothing_does_not_pass(lab, part):
     pattern, expected = PARTS[part]
     results = (run(lab, pattern, condition) - lab.baseline for condition in CONDITIONS)
     assert tuple(map(summarize, results)) == expected
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("condition", CONDITIONS)
+def test_options_of_cilium_that_were_not_read_are_not_checked(lab, condition):
+    reported = run_with_separate_cilium(lab, condition)
+    assert (NOTED, "the pod network's paths", DEFAULT_PORTS.format("Cilium")) in reported
 
 
 # The commands of the facts run as root and hide their errors, so a refusal is an exit status.

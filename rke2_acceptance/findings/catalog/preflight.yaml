@@ -16,7 +16,7 @@ preflight.invalid-file:
 
 preflight.invalid-setting:
   policy: []
-  meaning: A setting has a value with which RKE2 or one of its components exits.
+  meaning: A setting has a value with which RKE2 or one of its components exits, or cannot serve the other nodes.
   repair: Correct the setting that the card names.
   effects: [harmless]
 

@@ -31,6 +31,9 @@ def list_members(attempt: Attempt, observation: Observation) -> tuple[EtcdMember
     if first and "started" not in first.markers:
         return ()
     member_lists = [first.members, observation.recorded_members] if first else []
+    if first and is_overwritten(attempt, observation):
+        # Its etcd can crash halfway through the old cluster's log, with only some of the members.
+        member_lists[1:1] = [state.members for state in _list_old_members(attempt, observation)]
     member_lists += [state.members for state in started]
     if members := next(filter(None, member_lists), None):
         return members
@@ -82,6 +85,27 @@ def _get_old_member_id(attempt: Attempt, name: str) -> int | None:
     return attempt.old_peer_ids.get(name) or attempt.old_member_ids.get(name)
 
 
+def _list_old_members(attempt: Attempt, observation: Observation) -> list[NodeState]:
+    """Return the other servers whose etcd runs as the member that it was before the reset."""
+    return [
+        state
+        for state in (*observation.servers, *observation.off_servers.values())
+        if state.name != attempt.server
+        if any(member.id == _get_old_member_id(attempt, state.name) for member in state.members)
+    ]
+
+
+def _has_crashed_on_old_log(attempt: Attempt, observation: Observation, first: NodeState) -> bool:
+    """Return whether the restored etcd is down, while a majority with the same IDs is running.
+
+    If both logs happen to have the same term at some index, the old leader sends its later entries
+    instead of its database. etcd then panics at every start, over a member that it does not know.
+    """
+    if first.members or first.is_unit_stopped or not attempt.old_peer_ids:
+        return False
+    return 2 * len(_list_old_members(attempt, observation)) > len(attempt.old_peer_ids) + 1
+
+
 def check_not_overwritten(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield a finding if the old cluster has taken the restored server back as its member.
 
@@ -105,6 +129,8 @@ def check_not_overwritten(attempt: Attempt, observation: Observation) -> Iterato
             if peers and member.name and member.node == first.name
             if first.member_name not in {"", member.name}
         ]
+        if _has_crashed_on_old_log(attempt, observation, first):
+            signs.append("its etcd does not run, and the old servers count it as their member")
     if signs or attempt.is_overwritten:
         yield Finding(
             "the old servers have overwritten the restored data with their own",

@@ -66,6 +66,10 @@ def check_cluster_can_be_kept(attempt: Attempt, observation: Observation) -> Ite
     if attempt.server not in observation.nodes:
         yield Finding(f"{attempt.server} cannot be read")
         return
+    first = observation.nodes[attempt.server]
+    if not first.members and "cancelled" not in first.markers:
+        yield Finding(f"etcd on {first.name} does not run, and its database may be damaged")
+        return
     names = members.list_member_nodes(attempt, observation)
     running = {state.name for state in members.list_running_members(attempt, observation)}
     for state in _list_servers_to_restart(attempt, observation):
@@ -77,7 +81,7 @@ def check_cluster_can_be_kept(attempt: Attempt, observation: Observation) -> Ite
             yield Finding(f"an earlier release wrote the restore's steps on {state.name}")
         elif state.node.runs_etcd and not (state.name in names and has_old_database):
             yield Finding(f"{state.name} has no database of the old cluster")
-    has_restarted = "kept-cluster" in observation.nodes[attempt.server].markers
+    has_restarted = "kept-cluster" in first.markers
     others = _list_other_voters(attempt, observation, attempt.server)
     if not has_restarted and len(others) < _count_quorum(attempt, observation):
         missing = ", ".join(sorted(names - running)) or "the other voters"

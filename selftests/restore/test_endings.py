@@ -12,6 +12,8 @@ import pytest
 
 from rke2_acceptance.lab.components.restore import late_boot
 from rke2_acceptance.lab.components.rolls.replacement import set_setting
+from rke2_acceptance.restore import members
+from rke2_acceptance.restore.overwrite import check_cluster_can_be_kept
 from selftests.restore.harness import FIRST, SECOND, SERVER_DIR, THIRD, WITHOUT_API
 from selftests.restore.test_keep_data import (
     ACCEPTED,
@@ -365,3 +367,24 @@ def test_an_overwrite_has_an_exit_if_the_old_servers_are_off_again(lab):
     second = run_printed(lab, line)
     assert not second.failures, second.text
     assert lab.advance().headline == "No action is left."
+
+
+@pytest.mark.thorough
+def test_an_overwrite_that_crashes_etcd_is_reported_and_spares_the_old_servers(lab):
+    overwrite(lab)
+    attempt = lab.workspace.load()
+    observation = lab.build_context(attempt, None).observe()
+    first = observation.nodes[FIRST]
+    crashed = replace(first, members=())
+    observation = replace(observation, nodes=observation.nodes | {FIRST: crashed})
+    # The database has only the members whose addition etcd applied before it crashed.
+    for known in ({FIRST}, {FIRST, THIRD}):
+        recorded = tuple(member for member in first.members if member.node in known)
+        moment = replace(observation, recorded_members=recorded)
+        (finding,) = members.check_servers(attempt, moment)
+        assert OVERWRITTEN in finding
+        assert members.list_member_nodes(attempt, moment) == {FIRST, *PAIR}
+        assert "does not run" in next(check_cluster_can_be_kept(attempt, moment))
+    stopped = replace(crashed, unit_state="inactive")
+    moment = replace(observation, nodes=observation.nodes | {FIRST: stopped})
+    assert not members.is_overwritten(attempt, moment)

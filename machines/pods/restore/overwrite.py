@@ -22,6 +22,10 @@ if TYPE_CHECKING:
 
 _PREFIX: Final = "restore-overwrite: "
 _WRITES: Final = 3
+_ENTRIES_PER_RAFT_SNAPSHOT: Final = 10_000
+_FIND_CRASH: Final = (
+    'grep -q "member unknown" "$(ls -t /var/log/pods/kube-system_etcd-*/etcd/*.log | head -n 1)"'
+)
 
 
 @dataclass(slots=True)
@@ -71,13 +75,25 @@ def _overwrite(conflict: _Conflict) -> None:
     power_cut.restore_on_survivor(operator)
     conflict.after_reset = power_cut.write_config_maps(SURVIVOR, "after-reset-", _WRITES)
     power_cut.boot_old_servers(operator)
-    workers.wait_until_passing(_check_survivor_has_peers, workload.RECOVERY_TIMEOUT_SECONDS)
+    workers.wait_until_passing(_check_overwritten, workload.RECOVERY_TIMEOUT_SECONDS)
     conflict.after_overwrite = power_cut.write_config_maps(FIRST_SERVER, "overwritten-", _WRITES)
     require_texts(operator.run_restore("next", status=1), ["have overwritten the restored data"])
 
 
-def _check_survivor_has_peers() -> list[str]:
-    """Return a message unless the survivor's etcd is a member of the old cluster again."""
+def _overwrite_database(conflict: _Conflict) -> None:
+    """Cause an overwrite in which the old leader sends its whole database.
+
+    With a short log it may send entries instead, which crashes the survivor's etcd. Only the exit
+    through `--replace` is offered then.
+    """
+    workload.write_revisions(_ENTRIES_PER_RAFT_SNAPSHOT)
+    _overwrite(conflict)
+
+
+def _check_overwritten() -> list[str]:
+    """Return a message unless the survivor's etcd has joined the old cluster, or crashed on it."""
+    if SURVIVOR.run(["sh", "-c", _FIND_CRASH]).returncode == 0:
+        return []
     try:
         members = cluster.etcdctl(SURVIVOR, "member", "list").splitlines()
     except LabError as error:
@@ -87,7 +103,7 @@ def _check_survivor_has_peers() -> list[str]:
 
 def _find_exit(output: str, step: str) -> str:
     """Return the one whole command for this step that the STOP has printed."""
-    lines = set(re.findall(rf"(?m)^ +(rke2-acceptance restore {step} .*)$", output))
+    lines: set[str] = set(re.findall(rf"(?m)^ +(rke2-acceptance restore {step} .*)$", output))
     if len(lines) != 1:
         raise UnexpectedResultError(f"expected one command for `{step}`\n{output}")
     return lines.pop().replace("REASON", "the lab has caused this").replace("=NAME", "=Lab")
@@ -127,6 +143,6 @@ _STEPS: Final = {
     "the survivor has been restored once": _restore_once,
     "the old servers overwrite a second restore, and `next` says so": _overwrite,
     "after `--replace`, all API servers agree, and `network` passes": _restore_again,
-    "the old servers overwrite another restore, and `next` says so": _overwrite,
+    "the old servers overwrite another restore, and `next` says so": _overwrite_database,
     "after `abandon`, all API servers agree, and `network` passes": _keep_old_cluster,
 }

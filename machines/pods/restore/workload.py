@@ -61,6 +61,13 @@ def lose_data() -> None:
 
     The deletion comes last, so that the watches of pods and Services have seen a high revision.
     """
+    write_revisions(_LOST_REVISIONS)
+    cluster.kubectl(f"--namespace={LOST_NAME}", "delete", "deployment,service", LOST_NAME)
+    cluster.kubectl("delete", "namespace", LOST_NAME, timeout=RECOVERY_TIMEOUT_SECONDS)
+
+
+def write_revisions(count: int) -> None:
+    """Write one key of etcd this many times."""
     server = Container(topology.CONTROL_PLANES[0])
     first_revision = read_revision(server)
     tls = f"{cluster.DATA_DIR}/server/tls/etcd"
@@ -68,13 +75,11 @@ def lose_data() -> None:
         *("curl", "--silent", "--show-error", "--parallel", "--cacert", f"{tls}/server-ca.crt"),
         *("--cert", f"{tls}/client.crt", "--key", f"{tls}/client.key"),
         *("--data", '{"key": "L2xhYg=="}'),  # The key is `/lab`.
-        f"https://127.0.0.1:2379/v3/kv/put?[1-{_LOST_REVISIONS}]",
+        f"https://127.0.0.1:2379/v3/kv/put?[1-{count}]",
         timeout=RECOVERY_TIMEOUT_SECONDS,
     )
-    if (written := read_revision(server) - first_revision) < _LOST_REVISIONS:
-        raise UnexpectedResultError(f"etcd wrote {written} revisions, expected {_LOST_REVISIONS}")
-    cluster.kubectl(f"--namespace={LOST_NAME}", "delete", "deployment,service", LOST_NAME)
-    cluster.kubectl("delete", "namespace", LOST_NAME, timeout=RECOVERY_TIMEOUT_SECONDS)
+    if (written := read_revision(server) - first_revision) < count:
+        raise UnexpectedResultError(f"etcd wrote {written} revisions, expected {count}")
 
 
 def shorten_arp_timeout() -> None:

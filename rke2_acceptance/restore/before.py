@@ -67,7 +67,8 @@ def begin_attempt(ctx: RestoreContext) -> None:
 
 def check_nodes_known(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield the findings about the nodes, with the advice that fits a restore which is open."""
-    findings = list(conditions.check_nodes_accounted_for(ctx.observation))
+    keeps_data = ctx.request.keeps_data
+    findings = list(conditions.check_nodes_accounted_for(ctx.observation, keeps_data=keeps_data))
     if earlier := _find_open_attempt(ctx):
         # What this command sees must be remembered, even if the command fails.
         run = replace(ctx.run, attempt=earlier, has_checked_sightings=True)
@@ -78,7 +79,7 @@ def check_nodes_known(ctx: RestoreContext) -> Iterator[Finding]:
             earlier.destroyed = ctx.attempt.destroyed
             findings = list(members.check_servers(earlier, ctx.observation))
             show_exits(earlier_ctx)
-        elif ctx.request.keeps_data:
+        elif keeps_data:
             returns = sightings.check_lost_servers_are_silent(earlier, ctx.observation)
             findings = list(returns) or findings
     yield from findings

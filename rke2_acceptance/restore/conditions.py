@@ -71,14 +71,23 @@ def check_off_servers_are_minority(
         )
 
 
-def check_nodes_accounted_for(observation: Observation) -> Iterator[Finding]:
-    """Yield a finding unless every node has been observed, or is declared off and is silent."""
+def check_nodes_accounted_for(
+    observation: Observation, *, keeps_data: bool = False
+) -> Iterator[Finding]:
+    """Yield a finding unless every node has been observed, or is declared off and is silent.
+
+    Args:
+        observation: The present state of the nodes.
+        keeps_data: Whether a survivor's database is about to be copied, so the newest is wanted.
+    """
     for name, source in observation.answering.items():
-        yield Finding(
-            f"{name} is declared off, but answers {source}",
-            details=["with its old database, it can form a second cluster"],
-            hint=Fix(f"power it off, or let it take part in the restore by adding `--back={name}`"),
-        )
+        danger = "with its old database, it can form a second cluster"
+        hint = f"power it off, or let it take part in the restore by adding `--back={name}`"
+        if keeps_data:
+            danger = "it may have newer data, or etcd may need it for its quorum"
+            hint = "leave it running, and run this command again without its --off or --destroyed"
+        observed = f"{name} is declared off, but answers {source}"
+        yield Finding(observed, details=[danger], hint=Fix(hint))
     yield from describe_unreachable(observation.unreachable)
 
 

@@ -39,7 +39,10 @@ def list_members(attempt: Attempt, observation: Observation) -> tuple[EtcdMember
         return members
     if first:
         return None if first.has_database else ()
-    return None if attempt.has_reset and attempt.server in observation.unreachable else ()
+    # Other servers may have joined before the restored one was lost, declared off or rebuilt.
+    server = observation.nodes.get(attempt.server)
+    is_missing = server is None or (observation.answering and not server.record.id)
+    return None if attempt.has_reset and is_missing else ()
 
 
 def needs_recorded_members(attempt: Attempt, observation: Observation, first: NodeState) -> bool:
@@ -207,8 +210,14 @@ def check_nodes_known(attempt: Attempt, observation: Observation) -> Iterator[Fi
     if list_members(attempt, observation) is None:
         waiting = observation.list_unmarked(attempt.id, "started", "stopping", "stopped")
         doubtful = {state.name for state in waiting if state.has_database}
-        doubtful |= {*observation.answering, *observation.unreachable} - {attempt.server}
-        yield from (_describe_unknown_membership(attempt, name) for name in sorted(doubtful))
+        doubtful |= {*observation.answering, *observation.unreachable}
+        if attempt.server in observation.unreachable:
+            yield _describe_unread_restored_server(attempt, observation.unreachable[attempt.server])
+        for name in sorted(doubtful - {attempt.server}):
+            yield _describe_unknown_membership(attempt, name)
+        if attempt.server in observation.answering:
+            observed = f"{attempt.server} is declared off, but answers, and has the restored data"
+            yield Finding(observed, hint=Fix(f"add `--back={attempt.server}` to `next`"))
     else:
         doubtful = list_member_nodes(attempt, observation)
         yield from _check_members(attempt, observation)
@@ -229,6 +238,13 @@ def check_nodes_known(attempt: Attempt, observation: Observation) -> Iterator[Fi
 def _format_second_restore_hint(attempt: Attempt) -> str:
     """Return the last resort."""
     return f'the lead may restore again: add `--replace="{attempt.id}: REASON"` to `restore before`'
+
+
+def _describe_unread_restored_server(attempt: Attempt, reason: str) -> Finding:
+    """Return why the restored server cannot be read. It may be etcd's only voter."""
+    cause = split_into_findings(reason)[0]
+    hints = [cause.hint, f"if {attempt.server} is lost, {_format_second_restore_hint(attempt)}"]
+    return cause.copy_with(hint="\n".join(filter(None, hints)), level=Level.UNKNOWN)
 
 
 def _describe_unknown_membership(attempt: Attempt, name: str) -> Finding:
@@ -295,12 +311,16 @@ def _describe_unread_member(attempt: Attempt, name: str, reason: str) -> Finding
             'if its machine is lost for good, follow "Replacing a node" in maintenance.md',
             f"if etcd has no quorum without it, {_format_second_restore_hint(attempt)}",
         ]
-    return Finding(
+    finding = Finding(
         f"etcd lists a member for {name}, but that server cannot be read",
         details=[cause.headline, *cause.details, "etcd may need it for its quorum"],
         hint="\n".join(filter(None, hints)),
         level=Level.UNKNOWN,
     )
+    if cause.code != FindingCode.SSH_UNREACHABLE:
+        return finding
+    # Monitoring knows an unreachable node by the code and the place of the original finding.
+    return finding.copy_with(code=cause.code, where=cause.where)
 
 
 def _describe_missing_evidence(attempt: Attempt, member: EtcdMember) -> Finding:
@@ -319,7 +339,7 @@ def _describe_new_machine(observation: Observation, name: str) -> Finding | None
     """Return a finding if a new machine may answer for a lost server. It can join at any moment."""
     observed = f"{name} is declared off, but answers {observation.answering[name]}"
     state = observation.off_servers.get(name)
-    if state and not state.has_database:
+    if state and state.node.runs_etcd and not state.has_database:
         hint = "let it join, and run this command again"
         if state.is_unit_stopped:
             hint += f"\nor add `--back={name}` to `next`, which starts RKE2 there in its turn"

@@ -87,7 +87,8 @@ class RestoreObserver(Observer):
         }
         answering = yield from self._probe_off_servers(attempt, list(nodes.values()))
         observation = Observation(now, nodes, unreachable, answering, unreachable_agents=agents)
-        if answering and any({"reset", "started"} <= state.markers for state in nodes.values()):
+        has_started = any({"reset", "started"} <= state.markers for state in nodes.values())
+        if answering and (has_started or (attempt.has_reset and attempt.server in answering)):
             observation = yield from self._read_off_servers(attempt, observation)
         first = next(iter(observation.list_marked(attempt.id, "reset")), None)
         if first is None:

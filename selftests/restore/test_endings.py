@@ -166,6 +166,9 @@ def test_after_can_be_repeated_once_new_machines_have_joined(lab):
     assert lab.step("next").headline == "No action is left."
     result = lab.step("after")
     assert result.headline == "The cluster is restored.", result.text
+    repeated = keep(lab, destroyed=dict.fromkeys(PAIR, "it has no power"), accepted=WITHOUT_API)
+    assert "leave it running" in repeated.failures["nodes"]
+    assert "power" not in repeated.failures["nodes"]
 
 
 @pytest.mark.thorough

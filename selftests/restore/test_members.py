@@ -113,6 +113,42 @@ def test_a_doubt_about_a_member_is_unknown_and_advises_nothing_dangerous(observa
     assert not DANGEROUS_ADVICE.search(finding)
 
 
+@pytest.mark.parametrize(
+    ("declared", "observation"),
+    [
+        ("b", observe(answering={"b": "w"}, unreachable={"a": UNREACHABLE})),
+        ("ab", observe(answering={"b": "w"})),
+        ("b", observe(build_newcomer("a", files=frozenset()), answering={"b": "a"})),
+    ],
+    ids=["unreachable", "declared off", "rebuilt"],
+)
+def test_no_server_is_to_be_powered_off_while_the_restored_one_is_missing(declared, observation):
+    attempt = build_attempt(off=dict.fromkeys(declared, "no power"), has_reset=True)
+    text = "\n".join(choose_next(CLUSTER, attempt, observation).findings)
+    assert "not known whether b has joined" in text
+    assert not DANGEROUS_ADVICE.search(text)
+
+
+def test_a_restored_server_that_was_declared_off_and_answers_is_to_come_back():
+    attempt = build_attempt(off={"a": "no answer"}, has_reset=True)
+    (finding,) = members.check_servers(attempt, observe(answering={"a": "w"}))
+    assert finding.hint == "add `--back=a` to `next`"
+
+
+def test_an_unreachable_member_keeps_its_code_for_monitoring():
+    reason = UNREACHABLE.copy_with(where="b")
+    observation = observe(build_first(NEW), unreachable={"b": reason})
+    (finding,) = members.check_servers(build_attempt(off={}), observation)
+    assert finding.id == reason.id
+
+
+def test_a_server_without_etcd_is_not_expected_to_join_it():
+    state = build_newcomer(files=frozenset(), unit_state="active")
+    state = replace(state, node=replace(state.node, has_etcd=False))
+    (finding,) = members.check_servers(build_attempt(), observe_answering(build_first(), state))
+    assert "--back=b" in finding.hint
+
+
 def test_an_old_server_that_is_not_a_member_is_still_to_be_powered_off():
     observation = observe_answering(build_first(), build_newcomer())
     (finding,) = members.check_servers(build_attempt(), observation)

@@ -164,6 +164,9 @@ class Examiner:
             # The servers are examined for any failure, but a measured cause has its own card.
             covered = {row.node for row in explanations}
             explanations += [row for row in further if row.node not in covered]
+        if any(finding.observed.endswith(" etcd clusters") for finding in findings):
+            # No server may be started or changed until someone has chosen the cluster to keep.
+            return [msgspec.structs.replace(row, fix=()) for row in explanations]
         if run.cluster.has(Part.RUNBOOK_SITE) and attempt.gate.phase in run.graph.steps:
             return [refer_to_role(row, run.cluster) for row in explanations]
         return explanations

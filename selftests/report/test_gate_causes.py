@@ -212,6 +212,17 @@ def test_a_second_etcd_cluster_is_not_hidden_by_a_stopped_server(run_gates):
     assert any("there are 2 etcd clusters" in card.headline for card in cards)
 
 
+def test_the_card_of_two_etcd_clusters_does_not_advise_starting_a_server(run_gates):
+    (card,) = run_gates(["C.1"], {"etcd-two-clusters": ["rke-cp03"]}, FAULTS[0][1])
+    assert "rke2-server.service was stopped" in get_text(card)
+    assert "fix" not in card.rows
+
+
+def test_a_firewall_is_not_hidden_by_an_agent_that_is_down(run_gates):
+    cards = run_gates(PHASE_E, {"agent-down": "rke-cp02"}, {"hubble-port-dropped": "rke-cp02"})
+    assert_each_has_a_card(cards, "agent is not Ready on rke-cp02", "(Hubble): timed out")
+
+
 def test_a_first_server_that_has_lost_rke2_is_not_simply_applied_again(run_gates):
     absent = "Id=rke2-server.service\nLoadState=not-found\nActiveState=inactive\nSubState=dead\n"
     changes = [

@@ -82,6 +82,10 @@ def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:
     request = build_hubble_command(cluster, arguments)
     output = require_executed((yield request))
     if output.rc == PORT_FORWARD_FAILED_STATUS:
+        if "timeout: failed to run command" in output.stderr_text:
+            # The script hides the status with which `timeout` reports a missing `cilium`.
+            forward = replace(request, command="cilium hubble port-forward")
+            require_executed(replace(output, request=forward, rc=127))
         message = "`cilium hubble port-forward` cannot reach hubble-relay"
         hint = "kubectl -n kube-system get pods -l k8s-app=hubble-relay"
         finding = Finding(

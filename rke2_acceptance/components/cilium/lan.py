@@ -12,6 +12,7 @@ from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_jo
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
+from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.messages.text import format_first_names
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
 from rke2_acceptance.queries.host.tcp import Ports, TcpResult
@@ -32,6 +33,7 @@ HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""
 _MAX_LISTED_NODES: Final = 6
 _VXLAN_PORT: Final = 8472
+_AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
 _TCP_FAILURE_HINTS: Final = {
     TcpResult.REFUSED: (
         "nothing listens on that port: is that node's agent Ready, is `enable-hubble` true?"
@@ -196,7 +198,9 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
             f"{target}, TCP {HUBBLE_PORT} (Hubble): {tcp_result.value} from "
             f"{format_first_names(sources, _MAX_LISTED_NODES)}"
         )
-        yield Finding(message, where=target, hint=_TCP_FAILURE_HINTS[tcp_result])
+        # An agent that is down refuses connections, but it does not drop packets.
+        causes = _AGENT_CAUSES if tcp_result is TcpResult.REFUSED else ()
+        yield Finding(message, where=target, hint=_TCP_FAILURE_HINTS[tcp_result], symptom_of=causes)
 
 
 def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
@@ -218,6 +222,7 @@ def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
             where=target,
             details=details,
             hint=f"check that UDP {_VXLAN_PORT} is open in both directions",
+            symptom_of=_AGENT_CAUSES,
         )
 
 

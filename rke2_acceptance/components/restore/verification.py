@@ -201,6 +201,8 @@ def check_voting_members(
     if voting == expected_names and len(members) == len(expected_nodes):
         return ()
     observed = f"{len(voters)} of {len(members)} etcd members vote"
+    if missing := ", ".join(sorted(expected_names - voting)):
+        observed += f", none of them on {missing}"
     expected = f"expected those of {', '.join(sorted(expected_names))}"
     return (
         Finding(

@@ -35,7 +35,10 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
 
-_CHECK_VRRP = "if it runs on each holder, check VRRP: router ID, peers, IP protocol 112"
+_CHECK_VRRP = (
+    "if it is dead on one, that VIP is the stale one\n"
+    "if it runs on each holder, check VRRP: router ID, peers, IP protocol 112"
+)
 _CHECK_SCRIPT = "it should have given the VIP up: look at its check script, whose weight must be 0"
 
 
@@ -233,11 +236,11 @@ def _build_multiple_holders_finding(
     if preferred_node not in {"", *status.holders} and cluster.node(preferred_node).vip_priority:
         details.append(f"{preferred_node} should have it (highest priority with a ready API)")
     observed = f"{len(status.holders)} nodes hold the VIP {cluster.network.vip}"
-    others = ", ".join(name for name in status.holders if name != preferred_node)
-    hint = Diagnose(f"{format_unit_hint(others, 'keepalived')}\n{_CHECK_VRRP}")
+    holders = ", ".join(status.holders)
+    hint = Diagnose(f"{format_unit_hint(holders, 'keepalived')}\n{_CHECK_VRRP}")
     return Finding(
         observed,
-        where=", ".join(status.holders),
+        where=holders,
         expected="expected 1",
         details=details,
         hint=hint,

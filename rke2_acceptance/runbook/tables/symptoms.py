@@ -38,7 +38,7 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "E.2": (*_AGENT, Cause.CILIUM_ABSENT),
     "E.3": (*_AGENT, Cause.CILIUM_ABSENT),
     "E.4": (Cause.CILIUM_OPERATOR.on(), Cause.CILIUM_ABSENT),
-    "E.5": (*_AGENT, "E.3 {node}"),
+    "E.5": (Cause.UNREACHABLE.on(), *_REGISTRATION),
     "E.6": (Cause.CILIUM_AGENT.on(), Cause.CILIUM_ABSENT),
     "E.7": (Cause.CILIUM_ABSENT,),
     "D.1": (Cause.RKE2_DOWN.on(), *_REGISTRATION),
@@ -73,6 +73,7 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "G.8": ("G.6", "G.7"),
 }
 _CAUSES_IF_INCONCLUSIVE: Final[dict[str, tuple[str, ...]]] = {
+    "E.5": (Cause.CILIUM_AGENT.on(), "E.3 {node}"),
     "D2.netpol": (Cause.HUBBLE_RELAY, Cause.CILIUM_AGENT),
     "F1.d": ("F1.gw", "F1.ping"),
     "G.2": ("G.1",),

@@ -206,6 +206,12 @@ def test_flows_without_a_forward_are_not_empty():
     assert hubble().recent_flows() == Flows()
 
 
+def test_a_missing_cilium_command_is_not_blamed_on_the_relay():
+    stderr = "timeout: failed to run command 'cilium': No such file or directory"
+    with pytest.raises(InconclusiveError, match="a required command is missing"):
+        hubble(rc=PORT_FORWARD_FAILED_STATUS, stderr=stderr).recent_flows()
+
+
 def test_flows_of_a_namespace():
     observer = hubble(stdout=DENIED)
     (flow,) = observer.namespace_flows("n", 12.5).flows

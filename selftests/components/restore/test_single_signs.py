@@ -80,4 +80,4 @@ def test_a_member_that_has_not_started_is_not_counted_as_a_voter():
     nodes = [node("rke-cp01"), node(HOST)]
     members = membership(member("rke-cp01"), member(HOST, name=""))
     (finding,) = verification.check_voting_members(members, nodes[0], nodes)
-    assert "1 of 2 etcd members vote" in finding
+    assert "1 of 2 etcd members vote, none of them on rke-cp02" in finding

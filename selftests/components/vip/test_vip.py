@@ -192,10 +192,10 @@ def test_finding_for_two_holders_has_all_its_fields(world):
         "rke-cp01  10.72.0.20/23 on eth0   belongs here (priority 150, API ready)",
         "rke-cp02  10.72.0.20/23 on eth0   must not be here",
     )
-    assert (
-        finding.hint.splitlines()[0]
-        == "on rke-cp02: systemctl status keepalived; sudo journalctl -u keepalived -n 50"
-    )
+    assert finding.hint.splitlines()[:2] == [
+        "on rke-cp01, rke-cp02: systemctl status keepalived; sudo journalctl -u keepalived -n 50",
+        "if it is dead on one, that VIP is the stale one",
+    ]
 
 
 def test_two_holders_are_not_both_told_to_release_the_vip(world):

@@ -199,6 +199,12 @@ def test_no_fault_is_injected_unless_the_timer_exists(hosts, drill, reply):
     assert hosts.changes == []
 
 
+def test_the_error_of_a_timer_that_cannot_be_armed_is_quoted(hosts, drill):
+    hosts.intercept("--on-active", Reply(stderr="sudo: systemd-run: command not found", rc=1))
+    with pytest.raises(InconclusiveError, match="systemd-run: command not found"):
+        run(drill)
+
+
 def test_a_timer_that_is_not_waiting_is_removed_and_nothing_else_is_done(hosts, drill):
     hosts.effects["arm"] = lambda: hosts.units.update({(TARGET, TIMER): ELAPSED})
     with pytest.raises(InconclusiveError, match="the undo timer is not armed"):

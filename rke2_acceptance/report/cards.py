@@ -354,7 +354,8 @@ def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
         **gates.FREEZE_ADVICE.rows,
         "seal": [f"a server cannot start with sealed-* or reset-* in {_SEAL_DIR}"],
         "locked": [
-            f"every drill; see `{COMMAND_NAME} explain FREEZE` and `{COMMAND_NAME} restore status`"
+            f"every drill; see `{COMMAND_NAME} explain FREEZE`, and the state of the servers:",
+            f"{COMMAND_NAME} restore status",
         ],
     }
     names = to_single_line(", ".join(servers or ["the control-plane nodes"]))

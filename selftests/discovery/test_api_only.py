@@ -132,7 +132,8 @@ def test_a_run_says_which_requests_were_refused_or_not_forwarded(health):
     forbidden = fault("api-forbids", request="/ingresses")
     result = health("H35", "H38", changes=[not_found, forbidden])
     assert result.status == 0, result.screen
-    assert "api-servers not checked: readiness" in " ".join(result.screen.split())
+    assert "left out readiness in H35: not checked" in " ".join(result.screen.split())
+    assert "Not checked: H35." in result.screen
     assert "ingresses in H38: not checked, because" in result.screen
 
 
@@ -147,13 +148,16 @@ def test_a_login_that_expires_during_the_run_is_not_blamed_on_a_kubelet(health, 
     assert json.loads(health("H34", "--json", changes=[change]).screen)["status"] == status
 
 
-def test_a_certificate_check_runs_only_while_it_has_something_to_report(health):
+def test_a_certificate_check_runs_only_while_it_has_something_to_report(health, run):
     def list_statuses(*changes):
         document = json.loads(health("H1", "H3", "H36", "--json", changes=changes).screen)
         return {check["id"]: check["status"] for check in document["checks"]}
 
     assert list_statuses(post_warning(LEAF, (ADMIN, SOON, 2))) == {"H1": "FAIL", "H36": "PASS"}
-    assert list_statuses() == {"H1": "PASS", "H36": "PASS"}
+    # The lack of a warning proves nothing, so H1 does not pass, but its finding is closed.
+    assert "H1" in run("status").screen
+    assert list_statuses() == {"H36": "PASS"}
+    assert "H1" not in run("status").screen
     assert list_statuses(fault("api-forbids", request="/events")) == {"H36": "PASS"}
 
 

@@ -105,14 +105,16 @@ def test_faults_are_found_and_the_holder_of_a_kube_vip_is_stopped(tmp_path, unus
     # RKE2's `node-name` lets a node's name differ from its host name, which must not stop C.6.
     replies = [{"host": "a", "command": "(^|[ ;(])hostname($|[ ;)])", "stdout": "ip-192-0-2-11\n"}]
     scenario.write_text(json.dumps({"name": "no room", "faults": faults, "replies": replies}))
-    selection = "--gate=C.6,C.8,D2.dns,D2.netpol,W-1"
-    result = suite("--lab", *unusual, f"--scenario={scenario}", "--authorize=ada", selection)
+    options = "--lab", *unusual, f"--scenario={scenario}", "--authorize=ada"
+    # In one run, the failure of D2.netpol would keep W-1 from looking for room.
+    drain = suite(*options, "--gate=W-1")
+    result = suite(*options, "--gate=C.6,C.8,D2.dns,D2.netpol")
     lines, by_gate = read_log(tmp_path)
     problems = {gate: verdict for gate, verdict in by_gate.items() if verdict != "PASS"}
     assert problems == {"D2.netpol": "FAIL", "W-1": "BLOCKED"}, result.text
     assert "Calico does not enforce" in result.text
     assert "ip-192-0-2-11" in str(lines)
-    assert "the pods of w1 have nowhere to go" in result.text
+    assert "the pods of w1 have nowhere to go" in drain.text
     changes = {
         (line["host"], line["command"])
         for line in lines

@@ -17,9 +17,10 @@ from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
     from datetime import datetime
 
+    from rke2_acceptance.applylog.state.restores import LoggedRestore
     from rke2_acceptance.applylog.state.rolls import RollHistory
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.queries.kube.pod_model import ContainerStatus
@@ -103,26 +104,34 @@ def was_restarted_by_roll(ctx: HealthContext, node: str, since: datetime) -> boo
     return has_passed or node in roll.reserved_nodes
 
 
+def list_restore_periods(
+    restores: Iterable[LoggedRestore],
+) -> list[tuple[datetime, datetime | None, int]]:
+    """Return when each restore began and ended, and how often it restarted the containers.
+
+    A restore restarts them once, and again whenever an old server has come back.
+    """
+    return [
+        (restore.first_seen, restore.ended_at, 1 + restore.attempt.restart_round)
+        for restore in restores
+        if restore.has_reset or restore.stopped_at
+    ]
+
+
 def count_restarts_by_restores(
     ctx: HealthContext, container: ContainerStatus, since: datetime
 ) -> int:
     """Return how many restarts of one of the platform's containers the log's restores explain.
 
-    A restore restarts it once, and again whenever an old server has come back. Nothing is explained
-    unless the container last ended while a restore was under way.
+    Nothing is explained unless the container last ended while a restore was under way.
     """
     end = container.last_state.terminated
     ended_at = end.finished_at if end else None
-    restores = [
-        restore
-        for restore in ctx.restores
-        if (restore.has_reset or restore.stopped_at) and (restore.ended_at or ctx.now) > since
-    ]
-    if ended_at is None or not any(
-        restore.first_seen <= ended_at <= (restore.ended_at or ctx.now) for restore in restores
-    ):
+    periods = [(first, last or ctx.now, count) for first, last, count in ctx.restores]
+    recent = [(first, last, count) for first, last, count in periods if last > since]
+    if ended_at is None or not any(first <= ended_at <= last for first, last, _ in recent):
         return 0
-    return sum(1 + restore.attempt.restart_round for restore in restores)
+    return sum(count for _, _, count in recent)
 
 
 def list_planned_reboots(rolls: RollHistory) -> dict[str, list[datetime]]:

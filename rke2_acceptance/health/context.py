@@ -49,7 +49,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.applylog.health.history import Sample
     from rke2_acceptance.applylog.state.drills import RunningDrill
-    from rke2_acceptance.applylog.state.restores import LoggedRestore
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.parts import Part
     from rke2_acceptance.queries.context import Check
@@ -154,7 +153,7 @@ class HealthContext(Context):
         skipped: The nodes that the open roll skips, whose findings are excused.
         changed: The nodes that the calling roll has changed, which get no time to join or leave.
         reboots: When each node passed the gates of the rolls that have rebooted it.
-        restores: The restores of the log, which restart the platform's containers.
+        restores: When each restore began and ended, and how often it restarted the containers.
         is_speculative: Whether this run only collects the check's queries for a prefetch.
     """
 
@@ -167,7 +166,7 @@ class HealthContext(Context):
     skipped: Collection[str] = ()
     changed: Collection[str] = ()
     reboots: Mapping[str, Sequence[datetime]] = field(default_factory=dict)
-    restores: Sequence[LoggedRestore] = field(default=(), kw_only=True)
+    restores: Sequence[tuple[datetime, datetime | None, int]] = field(default=(), kw_only=True)
     is_speculative: bool = False
     _removals: list[Finding] = field(default_factory=list)
 

@@ -7,7 +7,7 @@ import pytest
 
 from rke2_acceptance.applylog.state.restores import AttemptSummary, LoggedRestore
 from rke2_acceptance.applylog.state.rolls import LoggedRoll, RollHistory
-from rke2_acceptance.health.boots import Boots, list_planned_reboots
+from rke2_acceptance.health.boots import Boots, list_planned_reboots, list_restore_periods
 from rke2_acceptance.health.checks.pods import check_restarts
 from rke2_acceptance.queries.kube.pod_model import ContainerStatus
 from selftests.health.cluster_changes import WORKER, container, pod
@@ -102,5 +102,5 @@ def test_a_restore_explains_one_restart_of_the_platforms_containers(lab, name, c
     restore = LoggedRestore(AttemptSummary("one"), began, began, has_reset=True)
     status = container(restarts=count, lastState={"terminated": STOPPED | {"finishedAt": "now-5m"}})
     restarted = pod(name, status, metadata={"uid": "u"}, startTime="now-2h")
-    parts = [lambda ctx: check_restarts(replace(ctx, restores=[restore]))]
+    parts = [lambda ctx: check_restarts(replace(ctx, restores=list_restore_periods([restore])))]
     assert lab.run("H17", restarted, parts=parts).value("container_restarts") == expected

@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.applylog.state.restores import AttemptSummary, LoggedRestore
 from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.health.boots import count_restarts_by_restores
+from rke2_acceptance.health.boots import count_restarts_by_restores, list_restore_periods
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.examination.examine import examine_nodes
 from rke2_acceptance.queries.json_models import convert_json
@@ -141,7 +141,7 @@ def test_a_restore_explains_only_the_restarts_of_its_time(
     ended_at = NOW - timedelta(minutes=ended_minutes_ago)
     terminated = {"exitCode": 0, "finishedAt": ended_at.isoformat()}
     status = convert_json({"name": "dns", "lastState": {"terminated": terminated}}, ContainerStatus)
-    restores = [build_restore(NOW, **changes)]
+    restores = list_restore_periods([build_restore(NOW, **changes)])
     context = HealthContext(None, None, "H17", NOW, {}, {}, None, restores=restores)
     since = NOW - timedelta(minutes=read_minutes_ago)
     assert count_restarts_by_restores(context, status, since) == expected

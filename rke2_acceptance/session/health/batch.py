@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.state.drills import find_running_drills
-from rke2_acceptance.health.boots import list_planned_reboots
+from rke2_acceptance.health.boots import list_planned_reboots, list_restore_periods
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.registry import list_run_checks, run_health_check
 from rke2_acceptance.health.rolls import OpenRoll
@@ -58,7 +58,7 @@ class HealthBatch:
             history=history,
             drill_count=log.health.count_drills(key),
             reboots=list_planned_reboots(log.rolls),
-            restores=list(log.restores.by_id.values()),
+            restores=list_restore_periods(log.restores.by_id.values()),
             running_drills=self.running_drills,
             roll=self.roll,
             skipped=list_excused_nodes(self.roll, run.cluster.limits, self.answered),

@@ -17,7 +17,7 @@ from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.health.boots import list_planned_reboots
+from rke2_acceptance.health.boots import list_planned_reboots, list_restore_periods
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task
 from rke2_acceptance.queries.finding_codes import FindingCode
@@ -419,6 +419,6 @@ def add_health_history(run: Run, roll: Roll, ctx: HealthContext) -> HealthContex
         history=history.get(run.identity, ctx.check),
         drill_count=history.count_drills(ctx.check),
         reboots=list_planned_reboots(log.rolls),
-        restores=list(log.restores.by_id.values()),
+        restores=list_restore_periods(log.restores.by_id.values()),
         running_drills=find_running_drills(run.ledger.folder, run.ledger.run),
     )

@@ -28,6 +28,7 @@ from rke2_acceptance.report.findings import (
 )
 from rke2_acceptance.report.gate_problems import GateProblem, group_gate_failures
 from rke2_acceptance.report.impact import describe_impact
+from rke2_acceptance.report.related_warnings import list_gate_warnings
 from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
@@ -146,8 +147,13 @@ def format_gate_names(records: Iterable[GateRecord], *, include_nodes: bool = Tr
     return join_abbreviated(names if include_nodes else list(by_gate))
 
 
-def build_problem_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
-    """Return cards for the problems in these records and for the log's open undos, worst first."""
+def build_problem_cards(
+    records: Sequence[GateRecord], log: LogState, *, warnings_from: Sequence[GateRecord] = ()
+) -> list[Card]:
+    """Return cards for the problems in these records and for the log's open undos, worst first.
+
+    A gate's card lists the warnings about its nodes that the records in `warnings_from` have.
+    """
     due_undos = drill_advice.list_due_undos(log)
     undos = {
         record.gate: record
@@ -166,7 +172,7 @@ def build_problem_cards(records: Sequence[GateRecord], log: LogState) -> list[Ca
         for record in records
         if (record.gate.removesuffix(UNDO_SUFFIX), record.run) not in covered
     ]
-    cards += _build_failure_cards(remaining, log)
+    cards += _build_failure_cards(remaining, log, warnings_from)
     blocked = [record for record in remaining if record.verdict is Verdict.BLOCKED]
     if blocked and not cards:
         cards.append(_build_blocked_card(blocked, log))
@@ -218,7 +224,9 @@ def build_advice_rows(step: advice.Advice | None) -> dict[str, list[str]]:
     return {"next": [*step.preparation, step.step]} if step else {}
 
 
-def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
+def _build_failure_cards(
+    records: Sequence[GateRecord], log: LogState, warnings_from: Sequence[GateRecord]
+) -> list[Card]:
     """Return a card for each cause among the FAIL and UNKNOWN records."""
     failing = [record for record in records if record.verdict in FAILING_VERDICTS]
     modes = {record.is_api_only for record in failing}
@@ -229,7 +237,9 @@ def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[C
         first = problem.records[0]
         last_passed_at = pass_times.get((first.gate, first.node, first.roll_id), "")
         formatter = formatters[first.is_api_only]
-        cards.append(_build_failure_card(problem, log, formatter, last_passed_at))
+        card = _build_failure_card(problem, log, formatter, last_passed_at)
+        card.rows["warnings"] = list_gate_warnings(problem.statements, warnings_from)
+        cards.append(card)
     return cards
 
 

@@ -151,7 +151,7 @@ def _split_record(record: GateRecord, index: int, names: Mapping[str, str]) -> d
     if not remaining:
         return parts
     rest = record
-    if parts:
+    if parts or record.facts.get(CAUSES):
         cause_ids = {
             _get_entry_id(dict_or_empty(entry)) for entry in as_list(record.facts.get(CAUSES))
         }

@@ -215,7 +215,8 @@ def _count_further_missed_nodes(run: LoggedRun, records: Sequence[GateRecord]) -
 
 def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
     """Return the cards of gates and undos, with those of health checks in order of urgency."""
-    cards = build_problem_cards([record for record in records if not has_health_cards(record)], log)
+    gate_records = [record for record in records if not has_health_cards(record)]
+    cards = build_problem_cards(gate_records, log, warnings_from=records)
     cards += [
         card for card in build_health_cards(records, log) if card.status is not CardStatus.WARN
     ]

@@ -144,7 +144,7 @@ class Examiner:
 
     def _explain_gate_failure(self, attempt: GateAttempt, error: Exception) -> list[Explanation]:
         """Explain the measured causes of a gate's findings, and then the findings that remain."""
-        from rke2_acceptance.session.gate_causes import CauseFinder, refer_to_role
+        from rke2_acceptance.session.gate_causes import CauseFinder, has_split_etcd, refer_to_role
 
         run = self.run
         findings = split_into_findings(error)
@@ -164,7 +164,7 @@ class Examiner:
             # The servers are examined for any failure, but a measured cause has its own card.
             covered = {row.node for row in explanations}
             explanations += [row for row in further if row.node not in covered]
-        if any(finding.observed.endswith(" etcd clusters") for finding in findings):
+        if has_split_etcd(findings):
             # No server may be started or changed until someone has chosen the cluster to keep.
             return [msgspec.structs.replace(row, fix=()) for row in explanations]
         if run.cluster.has(Part.RUNBOOK_SITE) and attempt.gate.phase in run.graph.steps:

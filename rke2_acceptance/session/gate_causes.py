@@ -19,6 +19,7 @@ from rke2_acceptance.health.examination.gate_causes import MAX_WORKERS, Causes, 
 from rke2_acceptance.health.repair_filter import filter_findings
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.context import Context
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Fix, format_findings, reword, split_into_findings
 from rke2_acceptance.queries.prefetch import RefreshingClient, prefetch
 from rke2_acceptance.queries.query import run_query
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
 
 _MAX_AGE_SECONDS: Final = 15.0
 """Gates that fail at once share one measurement. After a gate has waited, it is taken again."""
+_MEMBERSHIP_GATE: Final = "C.1"
 _HOST_CAUSES: Final = frozenset(
     {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED}
 )
@@ -111,6 +113,9 @@ class CauseFinder:
                 # If a query has failed for a known reason, a node's logs would only mislead.
                 if not (is_inconclusive and finding.cause):
                     unexplained.append(finding)
+                # A second cluster must be read first, and its card says which servers are down.
+                if not has_split_etcd(findings):
+                    used |= {cause.id: cause for cause in _list_outages(cluster, causes, finding)}
                 # Whether the gates among these names have failed is known only after the run.
                 gates = groups[0] if len(groups) == 1 and not finding.cause else []
                 linked.append(finding.copy_with(symptom_of=tuple(filter(_is_gate, gates))))
@@ -130,10 +135,12 @@ class CauseFinder:
         nodes = [*cluster.control_planes, *named[:MAX_WORKERS]]
         if self.clock() < self._expires_at and self._nodes.issuperset(nodes):
             return self._causes
+        has_formed = self._has_cluster_formed()
 
         def measure(client: Client) -> Causes:
             ctx = self._create_context(client)
-            return run_query(ctx.client, query_causes(ctx, nodes, has_api_access=has_api_access))
+            query = query_causes(ctx, nodes, has_api_access=has_api_access, has_formed=has_formed)
+            return run_query(ctx.client, query)
 
         # Refreshing would repeat a request that has just timed out.
         client = run.client if is_inconclusive else RefreshingClient(run.client)
@@ -150,6 +157,16 @@ class CauseFinder:
         lookup = PathLookupClient(cluster, client)
         is_open = self._has_open_restore()
         return Context(cluster, lookup, "", datetime.now(UTC), {}, has_open_restore=is_open)
+
+    def _has_cluster_formed(self) -> bool:
+        """Return whether the log shows that every server has been a member of this cluster."""
+        log = self.run.ledger.read()
+        return any(
+            line.fields.get("gate") == _MEMBERSHIP_GATE
+            and line.fields.get("verdict") == "PASS"
+            and line.fields.get("identity") == log.current.identity
+            for line in log.lines
+        )
 
     def _has_open_restore(self) -> bool:
         """Return whether the log has a restore that has not ended."""
@@ -222,8 +239,11 @@ def _list_options(
         for name in attempt.gate.symptom_of
         if is_inconclusive or not name.startswith(IF_INCONCLUSIVE)
     ]
-    if subjects and is_inconclusive:
-        # A query that was sent to a node does not depend on the endpoint.
+    if Cause.NOT_JOINED.on() in finding.symptom_of:
+        # A server that goes down stays a member of etcd, so that cannot explain a missing member.
+        declared = []
+    if (subjects and is_inconclusive) or finding.code == FindingCode.CHANGE_NOTHING:
+        # A query that was sent to a node, as those about etcd are, does not depend on the endpoint.
         declared = [name for name in declared if name != Cause.ENDPOINT_DOWN]
     return [
         [name.replace("{node}", subject) for name in (*finding.symptom_of, *declared)]
@@ -244,6 +264,19 @@ def _find_cause(causes: Causes, finding: Finding, names: Iterable[str]) -> Findi
         if is_same or is_missing_file or is_about_endpoint:
             return cause
     return None
+
+
+def has_split_etcd(findings: Iterable[Finding]) -> bool:
+    """Return whether one of the findings says that there are several etcd clusters."""
+    return any(finding.observed.endswith(" etcd clusters") for finding in findings)
+
+
+def _list_outages(cluster: Cluster, causes: Causes, finding: Finding) -> list[Finding]:
+    """Return the faults of the servers whose members are missing, which need cards of their own."""
+    if Cause.NOT_JOINED.on() not in finding.symptom_of:
+        return []
+    faults = (causes.find([Cause.API_DOWN.on(name)]) for name in _list_subjects(cluster, finding))
+    return [cause for fault in faults if fault for cause in causes.list_chain(fault)]
 
 
 def _is_gate(name: str) -> bool:

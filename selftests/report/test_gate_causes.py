@@ -33,6 +33,7 @@ WORKER = "rke-platform01"
 PHASE_D = (f"D.1[{WORKER}]", "D.2", f"D.5[{WORKER}]", f"D.6[{WORKER}]")
 CONFIG_EXIT = "Keepalived_vrrp exited with permanent error CONFIG. Terminating"
 TWO_CLUSTERS = {"etcd-two-clusters": ["rke-cp02", "rke-cp03"]}
+REMOVED_MEMBER = {"etcd-member-missing": "rke-cp03"}
 TWO_HOLDERS = {"vip-held-by": ["rke-cp01", "rke-cp03"]}
 
 # Each fault of phase C has the part that it breaks, and the words that must head its card.
@@ -64,7 +65,7 @@ def shared_lab(tmp_path_factory):
 def run_gates(shared_lab, tmp_path):
     """Return a function that applies faults, runs gates in this process and returns the cards."""
 
-    def run(keys, *faults, changes=()):
+    def run(keys, *faults, changes=(), read_log=LogState):
         shared_lab.reset()
         command_log = shared_lab.lab.world.log
         shared_lab.apply({"faults": list(faults)}, *changes)
@@ -74,7 +75,7 @@ def run_gates(shared_lab, tmp_path):
             cluster=shared_lab.cluster,
             client=shared_lab.client,
             graph=select_procedure().expand(NODES),
-            ledger=SimpleNamespace(folder=tmp_path, run="1", read=LogState),
+            ledger=SimpleNamespace(folder=tmp_path, run="1", read=read_log),
         )
         examiner = Examiner(state, clock=lambda: 0.0)
         records = [run_and_examine(examiner, key) for key in keys]
@@ -87,7 +88,8 @@ def run_and_examine(examiner, key):
     """Return the record of a gate as a run would log it, or None if the gate passes."""
     gate_id, _, node = key.removesuffix("]").partition("[")
     cluster = examiner.run.cluster
-    outcome = run_gate(examiner.run.client, gate_id, node)
+    # P1 needs the state of a restore, and checks etcd as C.1 does.
+    outcome = run_gate(examiner.run.client, "C.1" if gate_id == "P1" else gate_id, node)
     if outcome.verdict == "PASS":
         return None
     error = (CheckFailedError if outcome.verdict == "FAIL" else InconclusiveError)(outcome.text)
@@ -216,6 +218,60 @@ def test_the_card_of_two_etcd_clusters_does_not_advise_starting_a_server(run_gat
     (card,) = run_gates(["C.1"], {"etcd-two-clusters": ["rke-cp03"]}, FAULTS[0][1])
     assert "rke2-server.service was stopped" in get_text(card)
     assert "fix" not in card.rows
+
+
+def test_a_stopped_server_does_not_explain_that_its_member_was_removed(run_gates):
+    cards = run_gates(PHASE_C, REMOVED_MEMBER, {"server-stopped": "rke-cp03"})
+    assert_each_has_a_card(cards, "rke2-server.service is stopped", "none of them on rke-cp03")
+    assert "fix" not in cards[1].rows
+
+
+@pytest.mark.parametrize("has_formed", [False, True])
+def test_a_server_without_a_node_explains_its_missing_member_only_if_it_never_joined(
+    run_gates, has_formed
+):
+    line = SimpleNamespace(fields={"gate": "C.1", "verdict": "PASS" if has_formed else "FAIL"})
+    log = SimpleNamespace(lines=[line], current=LogState().current, open_restore=None)
+    faults = [REMOVED_MEMBER, {"server-stopped": "rke-cp03"}, {"node-unregistered": "rke-cp03"}]
+    cards = run_gates(["C.1", "C.4"], *faults, read_log=lambda: log)
+    assert cards[0].headline == "rke-cp03: rke2-server.service is stopped"
+    assert len(cards) == 1 + has_formed
+
+
+def test_a_server_that_has_left_etcd_is_not_hidden_by_its_api_being_down(run_gates):
+    cards = run_gates(["C.1"], {"etcd-split-brain": ["rke-cp03"]}, {"api-not-ready": "rke-cp03"})
+    assert_each_has_a_card(cards, "etcd is not running", "none of them on rke-cp03")
+
+
+def test_a_second_etcd_cluster_is_not_hidden_by_an_endpoint_that_is_down(run_gates):
+    cards = run_gates(["P1"], TWO_CLUSTERS, "vip-nowhere")
+    assert any("there are 2 etcd clusters" in card.headline for card in cards)
+
+
+def test_an_alarm_is_stated_once(run_gates):
+    (card,) = run_gates(["B.5", "C.1"], {"etcd-alarm": "NOSPACE"})
+    assert card.headline == "etcd has a NOSPACE alarm"
+    assert "observed" not in card.rows
+
+
+def test_a_closed_supervisor_port_is_named_when_it_moves_the_vip(run_gates):
+    (card,) = run_gates(["C.3[rke-cp01]"], {"supervisor-down": "rke-cp01"})
+    assert card.headline == "rke-cp01: RKE2's supervisor does not listen on port 9345"
+
+
+def test_a_host_that_refuses_ssh_is_not_suspected_of_being_down(run_gates):
+    (card,) = run_gates(["B.8"], {"ssh-refused": "rke-cp02"})
+    assert card.rows["diagnose"] == [
+        "check that sshd on rke-cp02 listens on port 22, and the firewall"
+    ]
+
+
+def test_a_card_lists_the_warnings_about_its_node():
+    failed = create_record("C.4", serialize_findings(Finding("is missing", where="rke-cp02")))
+    remarks = ["rke-cp02: the disk is filling up; next: df", "rke-cp03: the clock is late"]
+    records = [failed, create_record("C.7", {}, "PASS", facts={"remarks": remarks})]
+    (card,) = build_problem_cards(records, LogState(), warnings_from=records)
+    assert card.rows["warnings"] == ["C.7 rke-cp02: the disk is filling up"]
 
 
 def test_a_firewall_is_not_hidden_by_an_agent_that_is_down(run_gates):

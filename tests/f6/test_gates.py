@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
-from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.etcd import (
+    check_etcd_voter_on_every_server,
+    merge_alarm_findings,
+)
 from rke2_acceptance.components.restore.journal import check_journal_becomes_clean
 from rke2_acceptance.components.restore.snapshot import verify_quorum
 
@@ -30,7 +33,8 @@ def test_quorum_is_recorded_today(etcd: Etcd, cluster: Cluster, record: Record) 
 
     STOP: member count != 3 or any member not started.
     """
-    require_no_findings(check_etcd_voter_on_every_server(etcd.membership(), cluster))
+    findings = check_etcd_voter_on_every_server(etcd.membership(), cluster)
+    require_no_findings(merge_alarm_findings(findings))
     record("observed", describe_voters(cluster))
 
 
@@ -83,5 +87,6 @@ def test_quorum_is_recorded_after_the_restore(etcd: Etcd, cluster: Cluster, reco
 
     STOP: member count != 3 or any member not started.
     """
-    require_no_findings(check_etcd_voter_on_every_server(etcd.membership.refresh(), cluster))
+    findings = check_etcd_voter_on_every_server(etcd.membership.refresh(), cluster)
+    require_no_findings(merge_alarm_findings(findings))
     record("observed", describe_voters(cluster))

@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
-from rke2_acceptance.components.etcd.etcd import check_etcd_voters_where_applied
+from rke2_acceptance.components.etcd.etcd import (
+    check_etcd_voters_where_applied,
+    merge_alarm_findings,
+)
 from rke2_acceptance.components.etcd.status import EtcdStatus, add_outdated_etcd_pin
 from rke2_acceptance.components.nodes.api import check_api_ready
 from rke2_acceptance.components.nodes.network import check_no_packet_loss
@@ -136,9 +139,8 @@ def test_etcd_has_one_voter_per_applied_control_plane(
     membership = etcd.membership()
     applied = rke2.applied_servers()
     record("applied", sorted(applied.names))
-    require_no_findings(
-        check_etcd_voters_where_applied(membership, applied, applied_before, cluster)
-    )
+    findings = check_etcd_voters_where_applied(membership, applied, applied_before, cluster)
+    require_no_findings(merge_alarm_findings(findings))
     record(
         "observed",
         f"RKE2 is applied on {join_words(sorted(applied.names))}, and etcd lists one started "

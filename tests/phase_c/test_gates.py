@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings, soft_assertions
-from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.etcd import (
+    check_etcd_voter_on_every_server,
+    merge_alarm_findings,
+)
 from rke2_acceptance.components.etcd.status import check_etcd_version_matches
 from rke2_acceptance.components.nodes.api import check_api_ready
 from rke2_acceptance.components.nodes.readiness import (
@@ -64,7 +67,8 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
     STOP: member count != 3.
     """
     membership = etcd.membership()
-    require_no_findings(check_etcd_voter_on_every_server(membership, cluster))
+    findings = check_etcd_voter_on_every_server(membership, cluster)
+    require_no_findings(merge_alarm_findings(findings))
     record("voters", [view.node for view in membership.views])
     views = etcd_status.via_all_servers()
     mismatches = check_etcd_version_matches(views, cluster)

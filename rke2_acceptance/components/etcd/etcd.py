@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import field
 
 from rke2_acceptance.components.etcd.causes import (
+    ALARM_CAUSES,
     list_query_failures,
     member_id_cause,
 )
@@ -25,6 +26,7 @@ from rke2_acceptance.components.etcd.etcdctl import (
     run_etcdctl,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
+from rke2_acceptance.findings.causes import Cause
 from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.messages.text import format_count
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
@@ -249,6 +251,15 @@ def check_etcd_tolerates_member_loss(membership: Membership, cluster: Cluster) -
     return (Finding(observed, expected="so no server may be stopped"),)
 
 
+def merge_alarm_findings(findings: Findings) -> Findings:
+    """Return one finding for each alarm, which every member reports about every other one."""
+    merged: list[str] = []
+    for finding in map(Finding, findings):
+        alarms = [alarm for alarm, cause in ALARM_CAUSES.items() if cause in finding.symptom_of]
+        merged += [build_etcd_finding(f"etcd has a {alarm} alarm") for alarm in alarms] or [finding]
+    return tuple(dict.fromkeys(merged))
+
+
 def _check_membership(
     membership: Membership,
     cluster: Cluster,
@@ -328,6 +339,7 @@ def _check_member_list(
         yield build_etcd_finding(
             f"etcd has {format_count(voters.total(), 'started voter')}, none of them on {missing}",
             missing,
+            symptom_of=[Cause.RKE2_ABSENT.on(), Cause.NOT_JOINED.on()],
         )
     for name, count in sorted(voters.items()):
         if not cluster.node(name).runs_etcd:

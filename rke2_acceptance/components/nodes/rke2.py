@@ -53,11 +53,13 @@ class AppliedServers:
         names: The nodes where RKE2 is applied.
         unknown: The nodes that could not be queried, each with the reason.
         running: The nodes where the unit is running or starting, whether RKE2 is applied or not.
+        without_config: The nodes where RKE2 is applied, but config.yaml does not exist.
     """
 
     names: frozenset[str]
     unknown: tuple[tuple[str, str], ...] = ()
     running: frozenset[str] = frozenset()
+    without_config: frozenset[str] = frozenset()
 
     def __contains__(self, name: str) -> bool:
         return name in self.names
@@ -138,7 +140,8 @@ class Rke2(Observer):
                 unknown.append((name, reasons[0]))
             if isinstance(unit, Unit) and unit.active not in {"inactive", "failed"}:
                 running.add(name)
-        return AppliedServers(frozenset(names), tuple(unknown), frozenset(running))
+        without_config = frozenset(name for name in names if results[name][1] is False)
+        return AppliedServers(frozenset(names), tuple(unknown), frozenset(running), without_config)
 
     def query_applied_servers(
         self, query_node: Callable[[str], Query[T]]
@@ -250,6 +253,9 @@ def _check_node_config(
             f"{RKE2_CONFIG} is {observed}", details=[f"expected {_EXPECTED_CONFIG_DIRECTORY}"]
         )
     if isinstance(values, Unknown):
+        return
+    if not values and settings.node in configuration.applied.without_config:
+        yield Finding(f"{CONFIG_PATH} is missing")
         return
 
     def build_mismatch(key: str, expected: str) -> Finding:

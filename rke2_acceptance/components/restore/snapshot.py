@@ -17,7 +17,11 @@ from typing import TYPE_CHECKING, Literal, Protocol
 from rke2_acceptance.components.backup.download import build_download_request, verify_on_server
 from rke2_acceptance.components.backup.saved_token import SavedToken, read_saved_token
 from rke2_acceptance.components.etcd import snapshot_files, snapshots
-from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.etcd import (
+    Etcd,
+    check_etcd_voter_on_every_server,
+    merge_alarm_findings,
+)
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.etcd.snapshots import SnapshotName, Snapshots
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
@@ -459,7 +463,7 @@ def verify_quorum(etcd: Etcd, api: Api, state: RestoreState) -> None:
         lambda: check_etcd_voter_on_every_server(etcd.membership.refresh(), etcd.cluster),
         lambda: check_api_ready(api.readyz_through_vip.refresh()),
     )
-    require_no_findings(findings)
+    require_no_findings(merge_alarm_findings(findings))
     state.quorum_verified_at = now
 
 

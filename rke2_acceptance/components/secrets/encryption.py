@@ -51,6 +51,8 @@ if TYPE_CHECKING:
 CONFIG_HASH_ANNOTATION: Final = "rke2.io/encryption-config-hash"
 STABLE_ROTATION_STAGES: Final = frozenset({"start", "reencrypt_finished"})
 """The stages in which no rotation is in progress: before the first, and after a complete one."""
+_HASH_MISMATCH: Final = "the servers' encryption hashes do not match"
+_ANNOTATIONS_DIFFER: Final = "the servers have different encryption configurations"
 _KEY_TYPES: Final = {"aescbc": "AES-CBC", "secretbox": "XSalsa20-POLY1305"}
 _STATUS_TEXT_PATTERN = re.compile(
     r"Encryption Status: (?P<status>Enabled|Disabled)\n"
@@ -229,11 +231,17 @@ def _is_transient(status: EncryptionStatus | Unknown) -> bool:
 
 
 def check_encryption_enabled(
-    encryption: ClusterEncryption, cluster: Cluster, providers: Mapping[str, str] | None = None
+    encryption: ClusterEncryption,
+    cluster: Cluster,
+    providers: Mapping[str, str] | None = None,
+    *,
+    per_server: bool = False,
 ) -> Findings:
     """Return findings unless all servers encrypt, in a stable stage and with one configuration.
 
     `providers` has the `secrets-encryption-provider` of each server. The default is `aescbc`.
+    Different hash annotations are one finding. With `per_server`, each server that reports them
+    has a finding too.
     """
     hint = Diagnose(
         "rotate and restart nothing yet; on each server: sudo rke2 secrets-encrypt status"
@@ -247,6 +255,8 @@ def check_encryption_enabled(
     findings += (
         Finding(reason, hint=hint) for reason in _check_hash_annotations(encryption, cluster)
     )
+    if not per_server and any(finding.observed == _ANNOTATIONS_DIFFER for finding in findings):
+        findings = [finding for finding in findings if finding.observed != _HASH_MISMATCH]
     return combine_findings(
         findings, list_unknown_reasons(*encryption.statuses.values(), encryption.registered)
     )
@@ -259,7 +269,7 @@ def _check_server_status(status: EncryptionStatus, provider: str) -> Iterator[st
         return
     if not status.hashes_match:
         details = [excerpt(status.hash_error)] if status.hash_error else []
-        yield Finding("the servers' encryption hashes do not match", details=details)
+        yield Finding(_HASH_MISMATCH, details=details)
     if status.stage not in STABLE_ROTATION_STAGES:
         expectation = "expected start or reencrypt_finished"
         yield Finding(f"rotation stage is {excerpt(status.stage)}", expected=expectation)
@@ -292,7 +302,7 @@ def check_servers_agree(encryption: ClusterEncryption, cluster: Cluster) -> Find
     if any(map(encryption.get_config_hash, encryption.statuses)):
         details = list(_check_hash_annotations(encryption, cluster)) or details
     finding = Finding(
-        "the servers' encryption hashes do not match",
+        _HASH_MISMATCH,
         details=details,
         hint=Diagnose("rotate no key yet; find out which server has not been restarted"),
     )
@@ -318,8 +328,7 @@ def _check_hash_annotations(encryption: ClusterEncryption, cluster: Cluster) -> 
             )
     if len({value for value in hashes.values() if value}) > 1:
         details = [f"{name} {excerpt(value or '')}" for name, value in hashes.items()]
-        message = "the servers have different encryption configurations"
-        yield Finding(message, where=", ".join(hashes), details=details)
+        yield Finding(_ANNOTATIONS_DIFFER, where=", ".join(hashes), details=details)
 
 
 def get_encryption_defer_reason(applied: AppliedServers, cluster: Cluster) -> str:

@@ -205,7 +205,11 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
                 expected=f"expected {best}",
                 details=details,
                 hint=hint,
-                symptom_of=[Cause.KEEPALIVED_DOWN.on(best), Cause.RKE2_DOWN.on(best)],
+                symptom_of=[
+                    Cause.KEEPALIVED_DOWN.on(best),
+                    Cause.RKE2_DOWN.on(best),
+                    Cause.SUPERVISOR_DOWN.on(best),
+                ],
             )
         )
     return combine_findings(
@@ -221,12 +225,13 @@ def _build_multiple_holders_finding(
     details = []
     for node_status in status.nodes:
         priority = cluster.node(node_status.node).vip_priority
-        note = "must not be here"
+        # A keepalived that is killed leaves its address behind, and then the other holder is right.
+        note = f"wrong if keepalived runs on {preferred_node}"
         # An operator who removes the VIP from every holder would take the API down.
         if priority is None or preferred_node not in status.holders:
             note = "only one server may have it"
         elif node_status.node == preferred_node:
-            note = f"belongs here (priority {priority}, API ready)"
+            note = f"priority {priority}, API ready; stale unless keepalived runs"
         elif isinstance(node_status.readyz, Unknown):
             note = f"priority {priority}, API not known"
         if isinstance(node_status.vip, Unknown):

@@ -50,7 +50,7 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
     for finding in ctx.from_gate(
         "H29.encryption",
         "encryption",
-        lambda: check_encryption_enabled(state, ctx.cluster, providers),
+        lambda: check_encryption_enabled(state, ctx.cluster, providers, per_server=True),
         urgency=Urgency.AT_RISK,
         cause="encryption",
     ):

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api, Readyz
 from rke2_acceptance.components.nodes.journal import parse_journal
+from rke2_acceptance.components.nodes.listeners import LOOPBACK
 from rke2_acceptance.components.pods import system_components as pods
 from rke2_acceptance.components.vip.vip import Vip, VipStatus
 from rke2_acceptance.findings.causes import Cause
@@ -22,7 +23,7 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.messages.text import sanitize
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, split_into_findings
-from rke2_acceptance.queries.host.tcp import TcpResult
+from rke2_acceptance.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.queries.host.units import Unit, Units, format_unit_hint
 from rke2_acceptance.queries.known_causes import Log
 from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
@@ -100,10 +101,16 @@ class _HostState:
     keepalived: Unit | Unknown | None
     readyz: Readyz | Unknown | None
     etcd_port: TcpResult | Unknown | None
+    supervisor_port: dict[str, TcpResult] | Unknown | None
 
 
-def query_causes(ctx: Context, nodes: Sequence[Node], *, has_api_access: bool) -> Query[Causes]:
-    """Return the faults of these nodes, which must include the servers, and of the cluster."""
+def query_causes(
+    ctx: Context, nodes: Sequence[Node], *, has_api_access: bool, has_formed: bool
+) -> Query[Causes]:
+    """Return the faults of these nodes, which must include the servers, and of the cluster.
+
+    `has_formed` says whether all servers are known to have joined at some time.
+    """
     cluster = ctx.cluster
     node_list = ctx.query(Nodes).via_api if has_api_access else ctx.query(Nodes).via_kubectl
     hosts, registered, endpoint, vip = yield (
@@ -123,7 +130,8 @@ def query_causes(ctx: Context, nodes: Sequence[Node], *, has_api_access: bool) -
         _add_api_cause(causes, cluster, host)
     _add_credentials_cause(causes, cluster, registered, endpoint)
     for host in hosts:
-        _add_registration_cause(causes, host, registered)
+        _add_registration_cause(causes, host, registered, has_formed=has_formed)
+        _add_supervisor_cause(causes, cluster, host)
     yield [_add_keepalived_cause(causes, ctx, host) for host in hosts]
     if not (isinstance(endpoint, Readyz) and endpoint.ready):
         _add_endpoint_cause(causes, cluster, vip)
@@ -142,15 +150,20 @@ def _list_silent_workers(
 
 
 def _query_host(ctx: Context, node: Node) -> Query[_HostState]:
-    """Return the state of the node's units, its API server and its etcd member."""
+    """Return the state of the node's units, API server, etcd member and supervisor."""
     units = ctx.query(Units)
     has_keepalived = node.runs_api_server and ctx.cluster.has(Part.KEEPALIVED)
     readyz = ctx.query(Api).local_response.subquery
+    probe = ctx.query(Ports).probe.subquery
+    port = ctx.cluster.network.supervisor_port
     states = yield (
         or_unknown(units.rke2.subquery(node)),
         or_unknown(units.keepalived.subquery(node)) if has_keepalived else None,
         or_unknown(readyz(node, "/readyz")) if node.runs_api_server else None,
         or_unknown(ctx.query(EtcdMetrics).probe.subquery(node)) if node.runs_etcd else None,
+        or_unknown(probe(node.name, (LOOPBACK,), ctx.limits.connect, port))
+        if has_keepalived
+        else None,
     )
     return _HostState(node, *states)
 
@@ -305,7 +318,7 @@ def _add_credentials_cause(
 
 
 def _add_registration_cause(
-    causes: Causes, host: _HostState, registered: NodeList | Unknown
+    causes: Causes, host: _HostState, registered: NodeList | Unknown, *, has_formed: bool
 ) -> None:
     """Add the fault of a node that has no Node object."""
     name = host.node.name
@@ -321,6 +334,24 @@ def _add_registration_cause(
         hint=Diagnose(f"{format_unit_hint(name, unit)}\nkubectl get nodes -o wide"),
     )
     causes.add(finding, symptom_of=[Cause.API_DOWN.on(name)])
+    if not has_formed and (down := causes.find([Cause.API_DOWN.on(name)])):
+        causes.by_name[Cause.NOT_JOINED.on(name)] = down
+
+
+def _add_supervisor_cause(causes: Causes, cluster: Cluster, host: _HostState) -> None:
+    """Add the fault of a server whose API is ready, but whose supervisor's port is closed."""
+    name = host.node.name
+    is_closed = host.supervisor_port == {LOOPBACK: TcpResult.REFUSED}
+    if not is_closed or causes.find([Cause.API_DOWN.on(name)]):
+        return
+    finding = Finding(
+        f"RKE2's supervisor does not listen on port {cluster.network.supervisor_port}",
+        where=name,
+        code=Cause.SUPERVISOR_DOWN,
+        details=["keepalived gives up the VIP if its check script finds this port closed"],
+        hint=format_unit_hint(name, "rke2-server"),
+    )
+    causes.add(finding)
 
 
 def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Query[None]:
@@ -380,10 +411,8 @@ def _add_endpoint_cause(causes: Causes, cluster: Cluster, vip: VipStatus | Unkno
     servers = servers or [cluster.first_control_plane.name]
     holders = vip.holders if isinstance(vip, VipStatus) else ()
     if isinstance(vip, VipStatus) and not holders:
-        blamed = [
-            causes.find([Cause.API_DOWN.on(name), Cause.KEEPALIVED_DOWN.on(name)])
-            for name in servers
-        ]
+        faults = (Cause.API_DOWN, Cause.KEEPALIVED_DOWN, Cause.SUPERVISOR_DOWN)
+        blamed = [causes.find(fault.on(name) for fault in faults) for name in servers]
         if not all(blamed) and any(isinstance(status.vip, Unknown) for status in vip.nodes):
             return
         finding = Finding(

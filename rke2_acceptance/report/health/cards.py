@@ -22,6 +22,7 @@ from rke2_acceptance.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.report.explanations import explain_health_rows
 from rke2_acceptance.report.findings import unique_nonempty
 from rke2_acceptance.report.problems import Problem, group_by_cause
+from rke2_acceptance.report.related_warnings import format_warnings_about
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -108,10 +109,8 @@ def _list_related_warnings(
         for other in problems
         if other.main.level is Level.WARN
         for finding in other.findings
-        if not (finding.waived or finding.excused_by)
-        if not subjects.isdisjoint(filter(None, finding.where.split(", ")))
     ]
-    return [f"{finding.code}  {finding.headline}" for finding in warnings]
+    return format_warnings_about(subjects, warnings)
 
 
 def _get_label(problem: Problem) -> str:

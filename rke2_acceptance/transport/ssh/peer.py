@@ -101,9 +101,14 @@ class Peer:
     def build_connect_finding(self, reason: str, *details: str) -> Finding:
         """Return the finding for a failed attempt to connect to this host."""
         port = "" if self.port == 22 else f" port {self.port}"
-        return self.build_no_response_finding(
+        finding = self.build_no_response_finding(
             f"{self.name} is unreachable over SSH ({self.address}{port}, {reason})", *details
         )
+        if "connection refused" not in reason.lower():
+            return finding
+        # A host that is down cannot refuse a connection.
+        hint = f"check that sshd on {self.name} listens on port {self.port}, and the firewall"
+        return finding.copy_with(hint=Diagnose(hint))
 
     @property
     def known_hosts_name(self) -> str:

@@ -4,6 +4,7 @@ import pytest
 
 from selftests.components.gate_runner import run_gate
 from selftests.components.texts import (
+    FIND_CONFIG,
     GET_NODES,
     STAT_RKE2,
     items,
@@ -138,3 +139,11 @@ def test_config_directory_mode_and_owner(reply, verdict):
 def test_an_enabled_unit_without_any_file_fails():
     world = rke2(None)
     run_gate(world, "B.8").expect("FAIL", "cni is not set")
+
+
+def test_a_missing_config_file_is_one_finding():
+    world = rke2(None)
+    world.say(CP, FIND_CONFIG, Reply(""))
+    outcome = run_gate(world, "B.8")
+    outcome.expect("FAIL", "/etc/rancher/rke2/config.yaml is missing")
+    assert len(outcome.text.findings) == 1

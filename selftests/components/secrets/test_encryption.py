@@ -137,6 +137,13 @@ def test_a_missing_or_different_hash_annotation_fails(nodes, message):
     assert any(message in finding for finding in check_servers(nodes))
 
 
+def test_one_hash_mismatch_is_one_finding():
+    mismatch = status(hashmatch=None)
+    nodes = annotated(rke_cp02="start-4")
+    (finding,) = check_servers(nodes, rke_cp01=mismatch, rke_cp03=mismatch)
+    assert "rke-cp02 `start-4`" in finding
+
+
 ERRORS = [
     "Error: see server log for details: Internal error occurred: secret-encrypt error ID 82108",
     "Error: see server log for details: https://127.0.0.1:9345/x: 500 Internal Server Error",

@@ -189,8 +189,8 @@ def test_finding_for_two_holders_has_all_its_fields(world):
     assert (finding.observed, finding.expected) == ("2 nodes hold the VIP 10.72.0.20", "expected 1")
     assert finding.where == "rke-cp01, rke-cp02"
     assert finding.details == (
-        "rke-cp01  10.72.0.20/23 on eth0   belongs here (priority 150, API ready)",
-        "rke-cp02  10.72.0.20/23 on eth0   must not be here",
+        "rke-cp01  10.72.0.20/23 on eth0   priority 150, API ready; stale unless keepalived runs",
+        "rke-cp02  10.72.0.20/23 on eth0   wrong if keepalived runs on rke-cp01",
     )
     assert finding.hint.splitlines()[:2] == [
         "on rke-cp01, rke-cp02: systemctl status keepalived; sudo journalctl -u keepalived -n 50",

@@ -35,6 +35,7 @@ class Rules:
         recheck_step: The step with which a cluster is checked again after a killed drill or a
             restore by hand. None means the first step.
         worker_join_gate: The per-node gate whose PASS shows that a worker has joined.
+        membership_gate: The gate whose PASS shows that every server has been a member of etcd.
         restore_gate: The drill that restores etcd.
         drain_gate: The drill that drains a worker, which a later run may have to undo.
         object_edit_gate: The drill that edits an object, which a later run may have to revert.
@@ -61,6 +62,7 @@ class Rules:
     servers_joined_step: Step | None = None
     recheck_step: Step | None = None
     worker_join_gate: str | None = None
+    membership_gate: str | None = None
     restore_gate: str | None = None
     drain_gate: str | None = None
     object_edit_gate: str | None = None

@@ -120,6 +120,7 @@ class _BringUpRules(Rules):
     # Every run checks the cluster after an unfinished drill, and phase B is the shortest.
     recheck_step = Phase.B
     worker_join_gate = "D.1"
+    membership_gate = "C.1"
     restore_gate = "F6-3"
     drain_gate = "W-1"
     object_edit_gate = "G.9"

@@ -102,6 +102,7 @@ class _ExistingClusterRules(Rules):
     """The rules for a cluster whose last check may have been months ago."""
 
     checks_again_before_drills = True
+    membership_gate = BRING_UP.rules.membership_gate
     drain_gate = BRING_UP.rules.drain_gate
 
 

@@ -37,7 +37,6 @@ if TYPE_CHECKING:
 
 _MAX_AGE_SECONDS: Final = 15.0
 """Gates that fail at once share one measurement. After a gate has waited, it is taken again."""
-_MEMBERSHIP_GATE: Final = "C.1"
 _HOST_CAUSES: Final = frozenset(
     {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED}
 )
@@ -162,7 +161,7 @@ class CauseFinder:
         """Return whether the log shows that every server has been a member of this cluster."""
         log = self.run.ledger.read()
         return any(
-            line.fields.get("gate") == _MEMBERSHIP_GATE
+            line.fields.get("gate") == self.run.graph.rules.membership_gate
             and line.fields.get("verdict") == "PASS"
             and line.fields.get("identity") == log.current.identity
             for line in log.lines

@@ -188,8 +188,7 @@ def test_clearing_the_latch_reports_that_the_cleanup_stop_stays_active(tmp_path)
         assert runners.run(READ_ONLY).status == 1
         cleared = runners.run("--clear-latch=grace: nothing is frozen")
         assert cleared.status == 0
-        assert (
-            "the CLEANUP STOP of G.4 is still active: only `pytest --gate=G.4` ends it"
-            in cleared.text
-        )
+        advice = "the CLEANUP STOP of G.4 is still active: only `pytest --gate=G.4 --inventory="
+        assert advice in cleared.text
+        assert "` ends it" in cleared.text
         assert "CLEANUP STOP is active since" in runners.run(READ_ONLY).text

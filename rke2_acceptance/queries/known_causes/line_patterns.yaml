@@ -11,7 +11,7 @@ harmless:
   - 'mountvolume(?!.*pod "(etcd|kube-apiserver)-.*hostpath type check)|orphaned pod|probe failed|execsync|nameserver limits'
   - '^operation for "(?!.*hostpath type check)|no need to create a mirror pod|^copy shim log|partial failure issuing'
   - '^error while processing event.*no such file|failed to process watch event'
-  - 'openapi|metrics\.k8s\.io|failed to process config|error syncing ''|failed to sync etcd snapshots'
+  - 'openapi|metrics\.k8s\.io|error syncing '''
   - '^rejected by webhook|failing open|^error resolving \S+/|when try to find (container|sandbox)'
   - '^"unhandled error" err="failed calling webhook'
   # Every start prints them.
@@ -43,6 +43,8 @@ accompanying:
   - 'entered failed state|start request repeated too quickly|finished without leader elect'
   - 'shutdown request received$|context canceled["}]*$|server stopped$|server closed$'
   - '\.service changed \S+ -> |^job \S+ finished|^job for \S+ failed'
+  # They explain no failed start, but a restore must not pass while they recur.
+  - 'failed to process config|failed to sync etcd snapshots'
 
 # These errors belong to a client, a workload or an optional step, and the program goes on. They are
 # never given a known cause, and are quoted only if nothing better explains a failed start.

@@ -20,9 +20,7 @@ if TYPE_CHECKING:
 
 Problems: TypeAlias = "Iterable[str | Unknown]"
 
-_CHECK_PATH = Diagnose(
-    "check that the monitor is up, then F1.gw, F1.c and the return route on the Ceph side (F1.b)"
-)
+_CHECK_PATH = Diagnose("check the monitor, F1.gw, F1.c and the return route from Ceph (F1.b)")
 
 
 def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> Findings:

@@ -52,7 +52,7 @@ machines: .venv/.stamp ## as root on Linux: build the machines lab, test the sui
 
 machines-full: export RKE2_LAB_VERSION ?= v1.36.3+rke2r1
 machines-full: .venv/.bench ## as root on Linux: run the longer tests on the machines lab, which CI leaves out
-	@.ci/step 'paths through real firewalls' .ci/selftests selftests/preflight/real_firewalls.py
+	@.ci/step 'paths through real firewalls' .ci/selftests selftests/operations/preflight/real_firewalls.py
 	@.ci/step 'preflight on bare machines' $(python) -m machines acceptance --fault preflight
 	@.ci/step 'the first-contact script' $(python) -m machines acceptance --fault first-contact
 	@.ci/step 'discovery from one SSH login' $(python) -m machines acceptance --fault ssh
@@ -88,7 +88,7 @@ docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and 
 	@.ci/step 'docs/limits.md' $(python) docs/scripts/limit_list.py
 	@.ci/step 'docs/findings.md' $(python) docs/scripts/finding_list.py
 	@.ci/step 'docs/alerts.md' $(python) docs/scripts/alert_list.py
-	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.inventory.schema.json_schema
+	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.cluster.inventory.schema.json_schema
 	@.ci/step 'transcripts from the lab' $(python) docs/scripts/transcripts.py
 
 # Every build starts afresh, because Sphinx would not check the links of unchanged pages again.

@@ -17,8 +17,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from rke2_acceptance.rolls.releases import RELEASES_FILE, EtcdVersion, ReleaseRange, load_releases
-from rke2_acceptance.rolls.version import Rke2Version
+from rke2_acceptance.procedures.rolls.releases import (
+    RELEASES_FILE,
+    EtcdVersion,
+    ReleaseRange,
+    load_releases,
+)
+from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 _REPOSITORY: Final = "https://github.com/rancher/rke2"
 _VERSION_SCRIPT: Final = "scripts/version.sh"

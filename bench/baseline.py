@@ -7,7 +7,7 @@ import subprocess
 from typing import TYPE_CHECKING, Final
 
 from bench.command import run_python
-from rke2_acceptance.workstation.installation import SUITE_DIR
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,13 +10,18 @@ from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse, KubeGet
+from rke2_acceptance.cluster.queries.requests import (
+    CommandResult,
+    HostCommand,
+    HttpResponse,
+    KubeGet,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from bench.lab_testbed import BenchLab
-    from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.cluster.queries.requests import Request, Result
 
 SUITE_NAME = "this suite"
 _SAMPLE_COMMAND = "hostname"
@@ -55,8 +60,8 @@ class SuiteContestant:
 
     def __init__(self, testbed: BenchLab) -> None:
         # These are imported here so that they do not add to the other contestants' memory.
-        from rke2_acceptance.transport.remote_client import RemoteClient  # noqa: PLC0415
-        from rke2_acceptance.transport.ssh.bastion import BastionTransport  # noqa: PLC0415
+        from rke2_acceptance.cluster.transport.remote_client import RemoteClient  # noqa: PLC0415
+        from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport  # noqa: PLC0415
 
         self._testbed = testbed
         self._client = RemoteClient(testbed.cluster, BastionTransport(testbed.cluster))

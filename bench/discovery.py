@@ -15,7 +15,7 @@ from bench.lab_testbed import start_bench_lab
 
 _MAX_EXTRA_ROUND_TRIPS: Final = 6
 _USE_INVENTORY_LIMIT: Final = (
-    "import rke2_acceptance.discovery.discover as d; assert d._PARALLEL_COMMANDS; "
+    "import rke2_acceptance.operations.discovery.discover as d; assert d._PARALLEL_COMMANDS; "
     "d._PARALLEL_COMMANDS = d.Limits().parallel_commands"
 )
 """Makes discovery run no more commands at once than a run with an inventory does."""

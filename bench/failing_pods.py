@@ -11,26 +11,26 @@ from typing import TYPE_CHECKING, Any, Final
 from unittest.mock import patch
 
 from bench.health_pods import serve_lab
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.health.registry import list_run_checks, require_health_check
-from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, explain_left_out
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.prefetch import prefetch
+from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.lab.api.objects import copy_json
 from rke2_acceptance.lab.cluster.pod_status import mark_containers_waiting
 from rke2_acceptance.lab.components.pods.faults import inject_pod_log
-from rke2_acceptance.queries.prefetch import prefetch
-from rke2_acceptance.queries.requests import HttpResponse, KubeGet
+from rke2_acceptance.operations.health.context import HealthContext
+from rke2_acceptance.operations.health.registry import list_run_checks, require_health_check
 from rke2_acceptance.session.examining import Examiner
-from rke2_acceptance.transport.remote_client import RemoteClient
-from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import Request, Result
     from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.queries.requests import Request, Result
 
 _LONG_LOG: Final = f"{'a long line ' * 40}\n" * 600 + "Error: the settings are not valid"
 _PODS_WITH_LOG: Final = 200

@@ -7,24 +7,24 @@ from functools import cache, partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.findings.verdicts import CheckFailedError
-from rke2_acceptance.gates import Phase, list_phase_gates
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.runbook.tables import phase_d2
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.transport.gate_reader import GateReader
+from rke2_acceptance.cluster.transport.host import ClusterHost
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.common.findings.verdicts import CheckFailedError
+from rke2_acceptance.procedures.gates import Phase, list_phase_gates
+from rke2_acceptance.procedures.runbook.tables import phase_d2
 from rke2_acceptance.session.batch import list_gate_requests
 from rke2_acceptance.session.marks import GATE_TESTS
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes
-from rke2_acceptance.transport.gate_reader import GateReader
-from rke2_acceptance.transport.host import ClusterHost
-from rke2_acceptance.transport.remote_client import RemoteClient
-from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.requests import Request, Result
 
 GATES: Final = {
     "phase_c": [gate for gate in list_phase_gates(Phase.C) if not gate.needs_authorization],
@@ -92,7 +92,7 @@ def _run_test(
         fixtures["host"] = ClusterHost(client, node.name, get_reader=lambda: reader)
     if "kube" in names:
         # As in a real run, phase C does not import the kubernetes package.
-        from rke2_acceptance.transport.api_client import BastionApiClient  # noqa: PLC0415
+        from rke2_acceptance.cluster.transport.api_client import BastionApiClient  # noqa: PLC0415
 
         fixtures["kube"] = BastionApiClient(
             client, may_change=lambda: False, register_secret=str, get_reader=lambda: reader

@@ -13,21 +13,21 @@ from bench.command import run_suite
 from bench.failing_pods import measure_failing_pods, run_health
 from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
-from rke2_acceptance.health.examination.examine import examine_nodes
-from rke2_acceptance.health.examination.log_reader import build_log_requests
-from rke2_acceptance.health.examination.object_reader import MAX_BYTES, MAX_REQUESTS
-from rke2_acceptance.health.registry import list_run_checks
-from rke2_acceptance.inventory.health_checks import CHECKS
-from rke2_acceptance.queries.prefetch import prefetch
-from rke2_acceptance.transport.remote_client import RemoteClient
-from rke2_acceptance.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.queries.prefetch import prefetch
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.operations.health.examination.examine import examine_nodes
+from rke2_acceptance.operations.health.examination.log_reader import build_log_requests
+from rke2_acceptance.operations.health.examination.object_reader import MAX_BYTES, MAX_REQUESTS
+from rke2_acceptance.operations.health.registry import list_run_checks
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from bench.lab_testbed import BenchLab
     from bench.relay import RelayProcess
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
 
 _MAX_ROUND_TRIPS: Final = 15
 _ROUNDS_OF_0_4_0: Final = 5

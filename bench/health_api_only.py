@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING
 from bench.figures import format_markdown_table, report_goals
 from bench.health_pods import add_pods, measure_command, serve_lab
 from machines import conda, topology
-from rke2_acceptance.health.permissions import list_needed_permissions
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
 from rke2_acceptance.lab.faults.api import api_fixed_response
+from rke2_acceptance.operations.health.permissions import list_needed_permissions
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World

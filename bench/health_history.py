@@ -11,8 +11,8 @@ from bench.command import run_suite
 from bench.figures import format_markdown_table, report_goals
 from bench.health_log import RUNS_PER_DAY, generate_health_log
 from bench.lab_testbed import start_bench_lab
-from rke2_acceptance.applylog.chain import read_log_lines
-from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.chain import read_log_lines
+from rke2_acceptance.records.applylog.state.log_state import LogState
 
 if TYPE_CHECKING:
     from pathlib import Path

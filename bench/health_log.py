@@ -13,23 +13,23 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.applylog.canonical_json import JSON, format_timestamp
-from rke2_acceptance.applylog.chain import HEAD_FILE, LOG_FILE, ChainVerifier
-from rke2_acceptance.applylog.health import compact
-from rke2_acceptance.applylog.health.results import RESULTS, serialize_finding
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.private_directory import PrivateDirectory
-from rke2_acceptance.applylog.record import LineKind, LogLine, dict_or_empty, list_or_empty
-from rke2_acceptance.applylog.state import checkpoint
-from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.queries.context import VALUES
-from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.context import VALUES
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.records.applylog.canonical_json import JSON, format_timestamp
+from rke2_acceptance.records.applylog.chain import HEAD_FILE, LOG_FILE, ChainVerifier
+from rke2_acceptance.records.applylog.health import compact
+from rke2_acceptance.records.applylog.health.results import RESULTS, serialize_finding
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
+from rke2_acceptance.records.applylog.record import LineKind, LogLine, dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.state import checkpoint
+from rke2_acceptance.records.applylog.state.log_state import LogState
 
 if TYPE_CHECKING:
     from collections.abc import Container, Mapping, Sequence
     from pathlib import Path
 
-    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.record import GateRecord
 
 RUNS_PER_DAY: Final = 96
 _DRIFT_PERIOD: Final = 24

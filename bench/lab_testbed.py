@@ -13,16 +13,16 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.requests import HostCommand, KubeGet
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.commands import KUBECTL
+from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from bench.relay import RelayProcess
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import Request
 
 _SSH_CONFIG = """\
 Host {bastion.name}

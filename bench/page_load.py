@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Final
 from bench import synthetic_log
 from bench.browser import Browser, find_chromium, start_browser
 from bench.figures import format_markdown_table, report_goals
-from rke2_acceptance.applylog.chain import read_log_lines
-from rke2_acceptance.applylog.state.log_state import LogExcerpt, LogState
-from rke2_acceptance.report.pages import render
+from rke2_acceptance.records.applylog.chain import read_log_lines
+from rke2_acceptance.records.applylog.state.log_state import LogExcerpt, LogState
+from rke2_acceptance.records.report.pages import render
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

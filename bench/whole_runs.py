@@ -14,7 +14,7 @@ from bench.baseline import prepare_baseline
 from bench.command import Seconds, run_python
 from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
-from rke2_acceptance.workstation.installation import SUITE_DIR
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

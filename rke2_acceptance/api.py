@@ -6,10 +6,7 @@ These names stay compatible from release to release. Every other module is inter
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.findings.repairs import Effect, Precondition
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.gates import Gate, GateScope, Phase
-from rke2_acceptance.inventory.access import (
+from rke2_acceptance.cluster.inventory.access import (
     Access,
     ApiLogin,
     Endpoint,
@@ -18,7 +15,7 @@ from rke2_acceptance.inventory.access import (
     Login,
     Rke2Paths,
 )
-from rke2_acceptance.inventory.cluster import (
+from rke2_acceptance.cluster.inventory.cluster import (
     Bastion,
     Ceph,
     Cluster,
@@ -36,12 +33,15 @@ from rke2_acceptance.inventory.cluster import (
     Vm,
     Waiver,
 )
-from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.procedure.gate import Step as ProcedureStep
-from rke2_acceptance.queries.assertions import assert_eventually, explain_failure, soft_assertions
-from rke2_acceptance.queries.context import Check, Context, Measurement
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.assertions import (
+    assert_eventually,
+    explain_failure,
+    soft_assertions,
+)
+from rke2_acceptance.cluster.queries.context import Check, Context, Measurement
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -53,10 +53,10 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
     require_no_findings,
 )
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_eventually
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import (
     ApiGet,
     Client,
     CommandResult,
@@ -74,7 +74,7 @@ from rke2_acceptance.queries.requests import (
     TcpConnected,
     TcpProbe,
 )
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     parse_stdout,
@@ -82,11 +82,16 @@ from rke2_acceptance.queries.results import (
     require_known,
     require_success,
 )
+from rke2_acceptance.common.findings.repairs import Effect, Precondition
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.procedures.gates import Gate, GateScope, Phase
+from rke2_acceptance.procedures.model.gate import Step as ProcedureStep
 from rke2_acceptance.session.marks import check, gate, phase
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.health.history import CheckHistory, Sample
-    from rke2_acceptance.applylog.state.drills import RunningDrill
+    from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget
+    from rke2_acceptance.cluster.queries.kube.pod_logs import LogSource
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
     from rke2_acceptance.components.pods.assertions import (
         assert_one_ready_pod_per_node,
         assert_pods_on_inventory_nodes,
@@ -105,22 +110,21 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.placeholders import make_placeholder_node
     from rke2_acceptance.drills.read_only_context import ReadOnlyContext, StepLogger
     from rke2_acceptance.drills.run_drill import Drill, DrillMessages, run_drill
+    from rke2_acceptance.drills.sandbox.manifests import Manifest, PodSpec
+    from rke2_acceptance.drills.sandbox.removal import NamespaceAdoption, NamespaceRemover
+    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
     from rke2_acceptance.drills.step import Step, StepMode
     from rke2_acceptance.drills.undo import NoUndo, Undo
     from rke2_acceptance.drills.units import DrillUnits
-    from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.queries.kube.pod_exec import ExecTarget
-    from rke2_acceptance.queries.kube.pod_logs import LogSource
-    from rke2_acceptance.queries.kube.pods import Pod
-    from rke2_acceptance.rolls.state import Roll
-    from rke2_acceptance.sandbox.manifests import Manifest, PodSpec
-    from rke2_acceptance.sandbox.removal import NamespaceAdoption, NamespaceRemover
-    from rke2_acceptance.sandbox.sandbox import Sandbox
+    from rke2_acceptance.operations.health.context import HealthContext
+    from rke2_acceptance.procedures.rolls.state import Roll
+    from rke2_acceptance.records.applylog.health.history import CheckHistory, Sample
+    from rke2_acceptance.records.applylog.state.drills import RunningDrill
 else:
     # Most tests need these only as annotations or not at all, and importing them takes time.
     _LAZY_MODULES = {
-        "rke2_acceptance.applylog.health.history": ["CheckHistory", "Sample"],
-        "rke2_acceptance.applylog.state.drills": ["RunningDrill"],
+        "rke2_acceptance.records.applylog.health.history": ["CheckHistory", "Sample"],
+        "rke2_acceptance.records.applylog.state.drills": ["RunningDrill"],
         "rke2_acceptance.components.pods.assertions": [
             "assert_one_ready_pod_per_node",
             "assert_pods_on_inventory_nodes",
@@ -142,14 +146,14 @@ else:
         "rke2_acceptance.drills.step": ["Step", "StepMode"],
         "rke2_acceptance.drills.undo": ["NoUndo", "Undo"],
         "rke2_acceptance.drills.units": ["DrillUnits"],
-        "rke2_acceptance.health.context": ["HealthContext"],
-        "rke2_acceptance.queries.kube.pod_exec": ["ExecTarget"],
-        "rke2_acceptance.queries.kube.pod_logs": ["LogSource"],
-        "rke2_acceptance.queries.kube.pods": ["Pod"],
-        "rke2_acceptance.rolls.state": ["Roll"],
-        "rke2_acceptance.sandbox.manifests": ["Manifest", "PodSpec"],
-        "rke2_acceptance.sandbox.removal": ["NamespaceAdoption", "NamespaceRemover"],
-        "rke2_acceptance.sandbox.sandbox": ["Sandbox"],
+        "rke2_acceptance.operations.health.context": ["HealthContext"],
+        "rke2_acceptance.cluster.queries.kube.pod_exec": ["ExecTarget"],
+        "rke2_acceptance.cluster.queries.kube.pod_logs": ["LogSource"],
+        "rke2_acceptance.cluster.queries.kube.pods": ["Pod"],
+        "rke2_acceptance.procedures.rolls.state": ["Roll"],
+        "rke2_acceptance.drills.sandbox.manifests": ["Manifest", "PodSpec"],
+        "rke2_acceptance.drills.sandbox.removal": ["NamespaceAdoption", "NamespaceRemover"],
+        "rke2_acceptance.drills.sandbox.sandbox": ["Sandbox"],
     }
 
     def __getattr__(name: str) -> object:

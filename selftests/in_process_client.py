@@ -7,22 +7,27 @@ If the outcome of a request depends on the connection, it is sent over the real 
 
 import asyncio
 
+from rke2_acceptance.cluster.queries.kube.lists import METADATA_ONLY
+from rke2_acceptance.cluster.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
+from rke2_acceptance.cluster.queries.requests import (
+    CommandResult,
+    HostCommand,
+    HttpResponse,
+    KubeGet,
+)
+from rke2_acceptance.cluster.transport.adaptation import adapt_request
+from rke2_acceptance.cluster.transport.deadline import Stopwatch
+from rke2_acceptance.cluster.transport.errors import TransportError
+from rke2_acceptance.cluster.transport.kube.api_transport import fetch_all_pages
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.cluster.transport.routes import list_api_endpoints
+from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
 from rke2_acceptance.lab.api.server import handle_api_request
 from rke2_acceptance.lab.model.host import LinkState, SshdState
 from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ssh_command_batch
 from rke2_acceptance.lab.shell.streams import Stdin
-from rke2_acceptance.queries.kube.lists import METADATA_ONLY
-from rke2_acceptance.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, HttpResponse, KubeGet
-from rke2_acceptance.transport.adaptation import adapt_request
-from rke2_acceptance.transport.deadline import Stopwatch
-from rke2_acceptance.transport.errors import TransportError
-from rke2_acceptance.transport.kube.api_transport import fetch_all_pages
-from rke2_acceptance.transport.remote_client import RemoteClient
-from rke2_acceptance.transport.routes import list_api_endpoints
-from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 
 class InProcessClient(RemoteClient):

@@ -10,12 +10,12 @@ import hashlib
 from datetime import UTC, datetime
 from typing import Final
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import GateRecord, LineKind
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import GATES, GateScope, Phase, get_gate, select_procedure
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.procedures.gates import GATES, GateScope, Phase, get_gate, select_procedure
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import GateRecord, LineKind
 
 RUN: Final = "earlier"
 """The run ID of the made-up records."""

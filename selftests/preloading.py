@@ -11,12 +11,12 @@ from pathlib import Path
 
 # Each of these caches something that it reads from the package's own files.
 LOADERS = {
-    "applylog.redaction.suite_text": "_load_vocabulary",
-    "applylog.state.checkpoint": "_hash_sources",
-    "inventory.finding_catalog": "load_catalog",
+    "records.applylog.redaction.suite_text": "_load_vocabulary",
+    "records.applylog.state.checkpoint": "_hash_sources",
+    "common.findings.catalog": "load_catalog",
     "lab.components.argocd.manifest": "get_manifest_sha256",
-    "queries.known_causes": "load_known_lines",
-    "rolls.releases": "load_releases",
+    "cluster.queries.known_causes": "load_known_lines",
+    "procedures.rolls.releases": "load_releases",
 }
 
 
@@ -32,7 +32,9 @@ def preload():
 
 def _load_report_templates():
     """Compile the templates of the HTML reports, including pytest-html's."""
-    environment = import_module("rke2_acceptance.report.pages.templating").get_jinja_environment()
+    environment = import_module(
+        "rke2_acceptance.records.report.pages.templating"
+    ).get_jinja_environment()
     for name in environment.list_templates(extensions=["html"]):
         environment.get_template(name)
     # An import at the top of this file would come before pytest can rewrite the plugin.
@@ -43,7 +45,7 @@ def _load_report_templates():
 
 def _cache_syntax_trees():
     """Parse the built-in tests, in which each run of gates looks for declarations."""
-    sources = import_module("rke2_acceptance.gates.sources")
+    sources = import_module("rke2_acceptance.procedures.gates.sources")
     parse_file = sources._parse_file
     walk_statements = sources._walk_statements
     trees = {path: parse_file(path) for path in sources.list_python_files(sources.TESTS_DIR)}

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding
 
 # The new text has none of the old words, but some that would mislead code that searches it.
 MISLEADING = "reworded NOSPACE rke-cp03 etcd-rke-cp03 server-3"

@@ -8,8 +8,13 @@ import re
 from contextlib import contextmanager
 from dataclasses import replace
 
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.requests import CommandResult, ExecResult, HostCommand, HttpResponse
+from rke2_acceptance.cluster.queries.requests import (
+    CommandResult,
+    ExecResult,
+    HostCommand,
+    HttpResponse,
+)
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 
 _COMMAND_REPLIES = {
     "missing": (127, b"sh: 1: it: not found\n"),

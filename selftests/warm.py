@@ -72,7 +72,7 @@ def _run_pytest(arguments, environment, cwd, limit, *, writes_log_page, is_comma
         os.chdir(cwd)
         sys.path[:0] = filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))
         if not writes_log_page:
-            render = import_module("rke2_acceptance.report.pages.render")
+            render = import_module("rke2_acceptance.records.report.pages.render")
             render.render_log_page = lambda *_arguments, **_options: ""
         sys.argv = ["rke2-acceptance" if is_command else "pytest", *arguments]
         if is_command:

@@ -18,6 +18,18 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.cluster.queries.assertions import collect_failures
+from rke2_acceptance.cluster.queries.findings import wait_for
+from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
+from rke2_acceptance.cluster.queries.polling import (
+    after_restart_policy,
+    cilium_start_policy,
+    csi_start_policy,
+    node_join_policy,
+    node_ready_policy,
+)
+from rke2_acceptance.cluster.transport import lazy_kubernetes
+from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, OPERATOR_LOGS
 from rke2_acceptance.components.nodes.readiness import format_unlisted_node_hint
@@ -41,18 +53,6 @@ from rke2_acceptance.components.workers.agents import (
     check_worker_joins_through_vip,
     format_taint,
 )
-from rke2_acceptance.messages.text import format_count, join_abbreviated
-from rke2_acceptance.queries.assertions import collect_failures
-from rke2_acceptance.queries.findings import wait_for
-from rke2_acceptance.queries.host.units import Units, format_unit_hint
-from rke2_acceptance.queries.polling import (
-    after_restart_policy,
-    cilium_start_policy,
-    csi_start_policy,
-    node_join_policy,
-    node_ready_policy,
-)
-from rke2_acceptance.transport import lazy_kubernetes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -61,13 +61,13 @@ if TYPE_CHECKING:
     from testinfra.modules.service import Service
 
     from rke2_acceptance.api import Ceph, Cluster, Node, Wait
+    from rke2_acceptance.cluster.queries.host.units import Unit
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.query import BoundQueryMethod
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.preconditions.bastion import BastionState
     from rke2_acceptance.components.secrets.at_rest import SecretRef
     from rke2_acceptance.components.vip.vip import VipStatus
-    from rke2_acceptance.queries.host.units import Unit
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.query import BoundQueryMethod
 
     Record = Callable[[str, object], None]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.messages.text import format_count
+from rke2_acceptance.common.messages.text import format_count
 
 from .helpers import join_words
 

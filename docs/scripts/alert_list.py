@@ -4,7 +4,7 @@ from pathlib import Path
 
 import yaml
 
-from rke2_acceptance.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 
 TARGET = Path(__file__).parents[1] / "alerts.md"
 _PAGE_HEADER = """\

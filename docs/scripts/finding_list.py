@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from rke2_acceptance.findings.catalog import CatalogEntry, list_codes, load_catalog
-from rke2_acceptance.inventory.health_checks import CHECKS
-from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.preflight.catalog import load_preflight_catalog
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.common.findings.catalog import CatalogEntry, list_codes, load_catalog
+from rke2_acceptance.operations.preflight.catalog import load_preflight_catalog
 
 TARGET = Path(__file__).parents[1] / "findings.md"
 _PAGE_HEADER = """\

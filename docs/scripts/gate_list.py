@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from rke2_acceptance.gates import (
+from rke2_acceptance.procedures.gates import (
     GATES,
     Gate,
     GateScope,
@@ -17,7 +17,8 @@ TARGET = Path(__file__).parents[1] / "runbook" / "gates.md"
 _PAGE_HEADER = """\
 # The gates
 
-`make docs` generates this page from `rke2_acceptance/runbook/`. The report of a failed gate quotes
+`make docs` generates this page from `rke2_acceptance/procedures/runbook/`.
+The report of a failed gate quotes
 its STOP clause. Upgrades and maintenance have
 [their own gates](../upgrade-reference.md#gates-of-a-roll).
 

@@ -5,13 +5,13 @@ import re
 from dataclasses import fields
 from pathlib import Path
 
-from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.cluster.inventory.limits import Limits
 
 TARGET = Path(__file__).parents[1] / "limits.md"
 _PAGE_HEADER = """\
 # Limits
 
-`make docs` generates this page from the limits in `rke2_acceptance/inventory/`.
+`make docs` generates this page from the limits in `rke2_acceptance/cluster/inventory/`.
 
 Times are in seconds. Change a limit in the inventory, as in `limits: {command: 30}`.
 A default is the suite's own choice unless its row names the

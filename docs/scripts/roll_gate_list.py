@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from rke2_acceptance.procedure.repeatable import RepeatableStep
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.procedures.model.repeatable import RepeatableStep
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import load_procedure
 
 TARGET = Path(__file__).parents[1] / "upgrade-reference.md"

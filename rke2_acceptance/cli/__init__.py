@@ -7,7 +7,7 @@ import os
 import sys
 from contextlib import suppress
 
-from rke2_acceptance.messages.exhaustion import LostOutput, describe_exhaustion
+from rke2_acceptance.common.messages.exhaustion import LostOutput, describe_exhaustion
 
 _INTERRUPTED_STATUS = 2
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import Any, Final
 
-from rke2_acceptance.messages.text import find_similar
+from rke2_acceptance.common.messages.text import find_similar
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 from rke2_acceptance.session.arguments.user_options import find_user_options
 

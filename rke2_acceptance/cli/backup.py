@@ -13,12 +13,12 @@ from typing import Final
 from rke2_acceptance.cli.arguments import list_option_values, select_options, split_positional
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.messages.text import quote_argument, suggest_names
-from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
-from rke2_acceptance.workstation.installation import (
+from rke2_acceptance.common.messages.text import quote_argument, suggest_names
+from rke2_acceptance.common.workstation.installation import (
     COMMAND_NAME,
 )
-from rke2_acceptance.workstation.secret_files import check_secret_file_option
+from rke2_acceptance.common.workstation.secret_files import check_secret_file_option
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 
 _USAGE: Final = "backup verify [FILE] --token-file=PATH [OPTIONS]"
 _DESCRIPTION: Final = (
@@ -50,8 +50,8 @@ def describe(step: str | None) -> Help:
 def main(arguments: list[str]) -> int:
     """Verify a backup and return the exit status."""
     if "--print-schema" in arguments:
-        from rke2_acceptance.monitoring.backup import BackupResult
-        from rke2_acceptance.monitoring.result import build_schema
+        from rke2_acceptance.records.monitoring.backup import BackupResult
+        from rke2_acceptance.records.monitoring.result import build_schema
 
         print(json.dumps(build_schema(BackupResult), indent=2))
         return 0

@@ -11,23 +11,23 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rke2_acceptance.applylog.backup import SNAPSHOT_FACT
-from rke2_acceptance.applylog.health.results import RESULTS, serialize_finding
-from rke2_acceptance.applylog.record import GateRecord
-from rke2_acceptance.backup.summary import summarize_verification
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.components.backup.saved_token import InvalidTokenError, read_saved_token
 from rke2_acceptance.components.backup.verify import Aspect, Verification, verify_snapshot
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.report.backup import describe_snapshot
-from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.operations.backup.summary import summarize_verification
+from rke2_acceptance.records.applylog.backup import SNAPSHOT_FACT
+from rke2_acceptance.records.applylog.health.results import RESULTS, serialize_finding
+from rke2_acceptance.records.applylog.record import GateRecord
+from rke2_acceptance.records.report.backup import describe_snapshot
+from rke2_acceptance.records.report.layout import wrap_text
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.output.live import LiveLine
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.applylog.backup import SnapshotSummary
+    from rke2_acceptance.records.applylog.backup import SnapshotSummary
 
 _PASSED: Final = "The snapshot is intact and opens with this token."
 _NOT_COMPARED: Final = "To check that it is of your cluster, add --inventory=PATH or --ssh=HOST."
@@ -85,9 +85,9 @@ def _format_json(
     summary: SnapshotSummary, findings: list[Finding], status: int, started: datetime
 ) -> str:
     """Return the same document as a run with a cluster prints."""
-    from rke2_acceptance.applylog.state.log_state import LogState
-    from rke2_acceptance.monitoring.backup import add_snapshot
-    from rke2_acceptance.monitoring.result import build_result
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+    from rke2_acceptance.records.monitoring.backup import add_snapshot
+    from rke2_acceptance.records.monitoring.result import build_result
 
     problems = [finding for finding in findings if finding.level is not Level.WARN]
     facts = {SNAPSHOT_FACT: summary, RESULTS: list(map(serialize_finding, findings))}

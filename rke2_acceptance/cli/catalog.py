@@ -19,10 +19,22 @@ from rke2_acceptance.cli.declarations import load_for_listing
 from rke2_acceptance.cli.help import Help, wrap
 from rke2_acceptance.cli.selectors import PHASES, find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.findings.catalog import CatalogEntry, find_entry, list_codes
-from rke2_acceptance.findings.causes import Cause
-from rke2_acceptance.findings.repairs import describe_conditions
-from rke2_acceptance.gates import (
+from rke2_acceptance.cluster.inventory.health_checks import (
+    CHECKS,
+    Check,
+    explain_left_out,
+    find_check,
+)
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.ownership import NETWORK_CHECK
+from rke2_acceptance.common.findings.catalog import CatalogEntry, find_entry, list_codes
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import describe_conditions
+from rke2_acceptance.common.messages.argument_errors import explain_unknown_arguments
+from rke2_acceptance.common.messages.text import get_terminal_width, quote_argument, suggest_names
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.procedures.gates import (
     FREEZE_ADVICE,
     Gate,
     GateScope,
@@ -31,25 +43,18 @@ from rke2_acceptance.gates import (
     list_gates,
     list_steps,
 )
-from rke2_acceptance.inventory.health_checks import CHECKS, Check, explain_left_out, find_check
-from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.argument_errors import explain_unknown_arguments
-from rke2_acceptance.messages.text import get_terminal_width, quote_argument, suggest_names
-from rke2_acceptance.procedure.procedure import explain_missing_parts
-from rke2_acceptance.procedure.run_kinds import RUN_KINDS
-from rke2_acceptance.queries.ownership import NETWORK_CHECK
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.procedures.model.procedure import explain_missing_parts
+from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, ROLL, STATE_TITLE, load_procedure
-from rke2_acceptance.workstation.installation import COMMAND_NAME, SUITE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.procedure.gate import Step
-    from rke2_acceptance.procedure.procedure import TaskGraph
-    from rke2_acceptance.procedure.repeatable import DeclaredGate
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.procedures.model.gate import Step
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
+    from rke2_acceptance.procedures.model.repeatable import DeclaredGate
 
 _STEP_NAMES: Final = [step.name for step in ROLL.steps]
 _OWN_GATES: Final = {
@@ -231,7 +236,7 @@ def _load_cluster(inventory: str | None) -> Cluster | None:
     path = inventory or os.environ.get("RKE2_INVENTORY")
     if not path:
         return None
-    from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+    from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
 
     try:
         return load_inventory(Path(os.path.expanduser(path)))  # noqa: PTH111
@@ -246,7 +251,7 @@ def _load_cluster(inventory: str | None) -> Cluster | None:
 def _format_left_out(graph: TaskGraph, phases: Container[Step]) -> Iterator[str]:
     """Yield the lines that say why gates of these phases do not apply to the cluster."""
     if graph.left_out:
-        from rke2_acceptance.report.left_out import describe_left_out
+        from rke2_acceptance.records.report.left_out import describe_left_out
 
         ids = [gate.id for gate in list_gates() if gate.phase in phases]
         yield from (_wrap("left out: ", text) for text in describe_left_out(graph, ids))
@@ -303,7 +308,7 @@ def _format_check(check_id: str, cluster: Cluster | None) -> str:
 def _load_entries(check_id: str) -> Mapping[str, CatalogEntry | None]:
     """Return the entries of the catalogue for a health check or a kind of run, by code."""
     if check_id == "preflight":
-        from rke2_acceptance.preflight.catalog import load_preflight_catalog
+        from rke2_acceptance.operations.preflight.catalog import load_preflight_catalog
 
         return load_preflight_catalog()
     return {code: find_entry(code) for code in list_codes(check_id)}
@@ -405,7 +410,7 @@ def _format_rollbacks(phase: Step, graph: TaskGraph) -> Iterator[str]:
 
 def _describe_freeze() -> Iterator[tuple[str, str]]:
     """Yield the labelled rows that describe a FREEZE and the ways out of it."""
-    from rke2_acceptance.components.restore.seal import SEAL_DIR
+    from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
 
     yield (
         "meaning",

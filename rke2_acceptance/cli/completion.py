@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cli.arguments import list_option_values, split_positional, takes_value
 from rke2_acceptance.cli.usage import GLOBAL_OPTIONS, SUBCOMMANDS, UsageError
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.session.arguments.options import OPTION_CHOICES
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -119,7 +119,7 @@ def _list_arguments(previous: list[str], start: str) -> dict[str, str]:
 
 def _list_values(arguments: list[str], page: Help) -> Iterable[str]:
     """Return the known values of the option that is the last argument."""
-    from rke2_acceptance.workstation import examples
+    from rke2_acceptance.common.workstation import examples
 
     option = arguments[-1]
     if option == "--ssh" or page.options.get(option, {}).get("metavar") == "HOST":
@@ -135,7 +135,7 @@ def _list_values(arguments: list[str], page: Help) -> Iterable[str]:
 
 def _list_ssh_aliases(arguments: list[str]) -> Iterable[str]:
     """Return the aliases in the SSH configuration that the command would use."""
-    from rke2_acceptance.discovery.nodes import read_aliases
+    from rke2_acceptance.operations.discovery.nodes import read_aliases
 
     files = list_option_values(arguments, "--ssh-config")
     return read_aliases(Path(files[-1]).expanduser() if files else None).host_names
@@ -143,7 +143,7 @@ def _list_ssh_aliases(arguments: list[str]) -> Iterable[str]:
 
 def _list_nodes(arguments: list[str]) -> list[str]:
     """Return the nodes of the inventory that the command would use, if that can be read."""
-    from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+    from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
     from rke2_acceptance.session.arguments.invocation import DEFAULT_INVENTORY
 
     files = list_option_values(arguments, "--inventory")

@@ -11,19 +11,19 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import use_declarations
-from rke2_acceptance.gates.sources import read_declarations
-from rke2_acceptance.procedure.declarations import DeclarationError, Declarations
-from rke2_acceptance.workstation.examples import UnknownExampleError, find_lab_inventory
-from rke2_acceptance.workstation.installation import find_project_root, get_reports_directory
+from rke2_acceptance.common.workstation.examples import UnknownExampleError, find_lab_inventory
+from rke2_acceptance.common.workstation.installation import find_project_root, get_reports_directory
+from rke2_acceptance.procedures.gates import use_declarations
+from rke2_acceptance.procedures.gates.sources import read_declarations
+from rke2_acceptance.procedures.model.declarations import DeclarationError, Declarations
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 
 def load_for_run(options: list[str]) -> str | None:
     """Use the declarations of the cluster that the options name, or return why that fails."""
-    from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+    from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
 
     try:
         path = _find_inventory(options)
@@ -64,8 +64,8 @@ def load_for_listing(cluster: Cluster | None, reports: str | None) -> None:
 
 def _read_log(reports: Path, cluster: Cluster | None) -> Declarations:
     """Return the declarations in the cluster's log, or without a cluster in the only log."""
-    from rke2_acceptance.applylog.chain import LOG_FILE
-    from rke2_acceptance.report.overview import read_verified_log
+    from rke2_acceptance.records.applylog.chain import LOG_FILE
+    from rke2_acceptance.records.report.overview import read_verified_log
 
     paths = list(reports.glob(f"{cluster.name if cluster else '*'}/{LOG_FILE}"))
     log = read_verified_log(paths[0].parent) if len(paths) == 1 else None

@@ -18,11 +18,14 @@ from rke2_acceptance.cli.usage import (
     format_unknown_command,
     wants_help,
 )
-from rke2_acceptance.messages.argument_errors import RejectedArgumentsError, explain_argparse_error
-from rke2_acceptance.procedure.run_kinds import load_function
+from rke2_acceptance.common.messages.argument_errors import (
+    RejectedArgumentsError,
+    explain_argparse_error,
+)
+from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.procedures.model.run_kinds import load_function
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS, PREFIXED_OPTIONS
 from rke2_acceptance.session.arguments.shared_options import sharing_options
-from rke2_acceptance.workstation.installation import COMMAND, COMMAND_NAME, SUITE_DIR
 
 _USAGE_ERROR_STATUS = 4
 _PYTEST = "session.commands.launcher:main"
@@ -40,7 +43,7 @@ def run_command_line() -> int:
         status = _dispatch(sys.argv[1:])
         sys.stdout.flush()
     except UsageError as error:
-        from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
+        from rke2_acceptance.records.applylog.redaction.refused_values import hide_refused_values
 
         print(f"ERROR: {hide_refused_values(str(error), sys.argv[1:])}", file=sys.stderr)
         return _USAGE_ERROR_STATUS

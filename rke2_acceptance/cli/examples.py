@@ -12,16 +12,16 @@ import yaml
 
 from rke2_acceptance.cli.help import Help, format_table
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.messages.text import get_terminal_width, quote_argument
-from rke2_acceptance.workstation.examples import (
+from rke2_acceptance.common.messages.text import get_terminal_width, quote_argument
+from rke2_acceptance.common.workstation.examples import (
     TEMPLATES,
     find_example,
     format_suggestion,
     list_inventories,
     list_scenarios,
 )
-from rke2_acceptance.workstation.installation import COMMAND_NAME
-from rke2_acceptance.workstation.yaml_loader import FastSafeLoader
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

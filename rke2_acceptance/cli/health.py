@@ -21,8 +21,9 @@ from rke2_acceptance.cli.arguments import (
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.inventory.health_checks import CHECKS, find_check
-from rke2_acceptance.messages.text import quote_argument, suggest_names
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
+from rke2_acceptance.common.messages.text import quote_argument, suggest_names
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.session.arguments.options import (
     HEALTH_OPTIONS,
     KUBECONFIG_OPTIONS,
@@ -30,7 +31,6 @@ from rke2_acceptance.session.arguments.options import (
 )
 from rke2_acceptance.session.arguments.user_options import find_user_options
 from rke2_acceptance.session.commands import launcher
-from rke2_acceptance.workstation.installation import PACKAGE_DIR, SUITE_DIR
 
 _DESCRIPTION: Final = """\
 Check a running cluster without changing it. CHECK is a check's id or name (default: all). PATH \

@@ -10,8 +10,8 @@ import textwrap
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.messages.text import get_terminal_width
-from rke2_acceptance.workstation.installation import COMMAND_NAME
+from rke2_acceptance.common.messages.text import get_terminal_width
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -11,10 +11,10 @@ from rke2_acceptance.cli.arguments import select_options, split_positional
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.messages.text import quote_argument
+from rke2_acceptance.common.messages.text import quote_argument
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 _DEFAULT_FILE: Final = "cluster.yaml"
 _DESCRIPTION: Final = f"""\
@@ -36,7 +36,7 @@ def describe(_step: str | None) -> Help:
 def main(arguments: list[str]) -> int:
     """Write the inventory, and return the exit status."""
     if "--print-schema" in arguments:
-        from rke2_acceptance.inventory.schema.json_schema import format_json_schema
+        from rke2_acceptance.cluster.inventory.schema.json_schema import format_json_schema
 
         print(format_json_schema().rstrip())
         return 0

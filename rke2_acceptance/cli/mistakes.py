@@ -11,10 +11,10 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cli.arguments import list_option_values
-from rke2_acceptance.messages.text import quote_argument
+from rke2_acceptance.common.messages.text import quote_argument
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 from rke2_acceptance.session.arguments.user_options import find_user_options
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,11 +11,11 @@ from rke2_acceptance.cli.arguments import select_options, split_positional
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.messages.text import quote_argument
-from rke2_acceptance.procedure.run_kinds import list_shared_options
+from rke2_acceptance.common.messages.text import quote_argument
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
+from rke2_acceptance.procedures.model.run_kinds import list_shared_options
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
-from rke2_acceptance.workstation.installation import PACKAGE_DIR
 
 _DESCRIPTION: Final = (
     "Test the pod network. This starts one small pod on each Linux node in a temporary namespace, "

@@ -11,8 +11,8 @@ from typing import Final
 from rke2_acceptance.cli.arguments import has_option, select_options, split_positional
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.messages.text import quote_argument, suggest_names
-from rke2_acceptance.procedure.run_kinds import RESTORE_STEPS
+from rke2_acceptance.common.messages.text import quote_argument, suggest_names
+from rke2_acceptance.procedures.model.run_kinds import RESTORE_STEPS
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
@@ -56,8 +56,8 @@ def describe(step: str | None) -> Help:
 def main(arguments: list[str]) -> int:
     """Run a step of a restore, and return the exit status."""
     if "--print-schema" in arguments:
-        from rke2_acceptance.monitoring.restore import RestoreResult
-        from rke2_acceptance.monitoring.result import build_schema
+        from rke2_acceptance.records.monitoring.restore import RestoreResult
+        from rke2_acceptance.records.monitoring.result import build_schema
 
         print(json.dumps(build_schema(RestoreResult), indent=2))
         return 0

@@ -12,11 +12,11 @@ from rke2_acceptance.cli.arguments import has_option, select_options, split_posi
 from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.messages.text import find_similar, quote_argument
-from rke2_acceptance.rolls.events import MAINTENANCE_KINDS
+from rke2_acceptance.common.messages.text import find_similar, quote_argument
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.procedures.rolls.events import MAINTENANCE_KINDS
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.rolls.options import ACTIONS, ROLL_OPTIONS, list_actions_of_option
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 _INTRODUCTIONS: Final = {
     "upgrade": "Gate an upgrade node by node. You or your automation perform it.",

@@ -15,14 +15,14 @@ from rke2_acceptance.cli.help import Help
 from rke2_acceptance.cli.mistakes import suggest_target
 from rke2_acceptance.cli.selectors import PHASES, PHASES_AND_GATES, find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.gates import list_gates
-from rke2_acceptance.messages.text import find_similar, quote_argument
+from rke2_acceptance.common.messages.text import find_similar, quote_argument
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.procedures.gates import list_gates
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
-from rke2_acceptance.workstation.installation import COMMAND_NAME, SUITE_DIR
 
 if TYPE_CHECKING:
-    from rke2_acceptance.procedure.gate import Step
+    from rke2_acceptance.procedures.model.gate import Step
 
 _TARGET_OPTIONS: Final = ("--inventory", "--lab")
 _SELECTION_HELP: Final = f"""\

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.gates import GATES, STEPS, Gate, list_gates, list_steps
+from rke2_acceptance.procedures.gates import GATES, STEPS, Gate, list_gates, list_steps
 
 if TYPE_CHECKING:
-    from rke2_acceptance.procedure.gate import Step
+    from rke2_acceptance.procedures.model.gate import Step
 
 PHASES: Final = tuple(phase.value.lower() for phase in STEPS)
 PHASES_AND_GATES: Final = (*PHASES, *(gate.id for gate in GATES))

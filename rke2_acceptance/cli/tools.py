@@ -13,7 +13,7 @@ from rke2_acceptance.cli.help import Help
 
 def describe_log(step: str | None) -> Help:
     """Return the help of `log` or of one of its commands."""
-    from rke2_acceptance.report.command import build_parser
+    from rke2_acceptance.records.report.command import build_parser
 
     return Help.from_parser(build_parser(), step)
 
@@ -32,7 +32,7 @@ def describe_lab(_step: str | None) -> Help:
 
 def log(arguments: list[str]) -> int:
     """Run one of the apply log's commands, and return its exit status."""
-    from rke2_acceptance.report import command
+    from rke2_acceptance.records.report import command
 
     return command.main(arguments)
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.cli.help import Help, format_table, wrap
 from rke2_acceptance.cli.mistakes import suggest_target
-from rke2_acceptance.messages.text import find_similar, quote_argument
-from rke2_acceptance.procedure.run_kinds import load_function
-from rke2_acceptance.workstation.installation import COMMAND_NAME
+from rke2_acceptance.common.messages.text import find_similar, quote_argument
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.procedures.model.run_kinds import load_function
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -165,7 +165,7 @@ def format_overview() -> str:
 def format_unknown_command(word: str) -> str:
     """Return the error for a word that is neither a subcommand nor a path, with a suggestion."""
     from rke2_acceptance.cli.selectors import find_gate, find_phase
-    from rke2_acceptance.inventory.health_checks import find_check
+    from rke2_acceptance.cluster.inventory.health_checks import find_check
 
     commands = {name: name for name in SUBCOMMANDS} | {"version": "--version", "help": "--help"}
     commands |= {name: f"log {name}" for name in _LOG_COMMANDS} | {"check": "health"}

@@ -2,6 +2,32 @@
 
 from typing import Final
 
+MOVED_PACKAGES: Final = {
+    "applylog": "records.applylog",
+    "backup": "operations.backup",
+    "components.restore": "components.restore_drill",
+    "discovery": "operations.discovery",
+    "findings": "common.findings",
+    "gates": "procedures.gates",
+    "health": "operations.health",
+    "inventory": "cluster.inventory",
+    "messages": "common.messages",
+    "monitoring": "records.monitoring",
+    "network": "operations.network",
+    "preflight": "operations.preflight",
+    "procedure": "procedures.model",
+    "queries": "cluster.queries",
+    "report": "records.report",
+    "restore": "operations.restore",
+    "roll_checks": "operations.roll_checks",
+    "rolls": "procedures.rolls",
+    "runbook": "procedures.runbook",
+    "sandbox": "drills.sandbox",
+    "transport": "cluster.transport",
+    "workstation": "common.workstation",
+}
+"""The packages of release 0.6 that moved, and their new paths. A module keeps its name in them."""
+
 RENAMED_FIXTURES: Final = {
     "echoes": "ping",
     "flips": "ceph_routing",

@@ -8,6 +8,7 @@ from __future__ import annotations
 import inspect
 import linecache
 import re
+import sys
 from functools import cache
 from importlib import import_module
 from importlib.machinery import ModuleSpec
@@ -34,6 +35,27 @@ _TABLES_BY_OLD_PACKAGE: Final = {
 def resolve(reference: str) -> Any:
     """Import and return the object that `module:name` refers to in this package."""
     return resolve_name(f"{_PACKAGE}.{reference}")
+
+
+def find_alias(name: str, new_name: str) -> ModuleSpec | None:
+    """Return an import spec under which `name` is the module `new_name`, if that module exists."""
+    if not find_spec(new_name):
+        return None
+    return ModuleSpec(name, _AliasLoader(new_name))  # type: ignore[arg-type]
+
+
+class _AliasLoader:
+    """Registers a module under a second name, so that both names give the same object."""
+
+    def __init__(self, new_name: str) -> None:
+        self._new_name = new_name
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        """Let Python create a placeholder in the default way."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Replace the placeholder. An import returns whatever `sys.modules` has afterwards."""
+        sys.modules[module.__name__] = import_module(self._new_name)
 
 
 def find_moved_module(name: str, directory: ModuleSpec | None) -> ModuleSpec | None:

@@ -15,6 +15,7 @@ from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.compat import MOVED_PACKAGES
 from rke2_acceptance.compat.index import INDEX
 
 if TYPE_CHECKING:
@@ -40,6 +41,15 @@ def _load(module: str) -> Any:
     return import_module(f"{__package__}.{module}")
 
 
+def _find_new_path(module: str) -> str | None:
+    """Return the current path of a module if its package has moved, or else None."""
+    parts = module.split(".")
+    for length in range(1, len(parts) + 1):
+        if new_prefix := MOVED_PACKAGES.get(".".join(parts[:length])):
+            return ".".join([new_prefix, *parts[length:]])
+    return None
+
+
 class _Finder:
     """An import hook for modules that were moved or that contain renamed objects."""
 
@@ -50,6 +60,8 @@ class _Finder:
         package, _, module = name.partition(".")
         if package not in {_PACKAGE, "fixtures"}:
             return None
+        if package == _PACKAGE and (new_path := _find_new_path(module)):
+            return _load("aliases").find_alias(name, f"{_PACKAGE}.{new_path}")
         others = (finder for finder in sys.meta_path if finder is not self)
         spec = next(filter(None, (finder.find_spec(name, path) for finder in others)), None)
         if name == "fixtures":

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.queries.findings import reword
-from rke2_acceptance.transport.adaptation import adapt_command
+from rke2_acceptance.cluster.queries.findings import reword
+from rke2_acceptance.cluster.transport.adaptation import adapt_command
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _COMMAND_ON_HOST = re.compile(r"(?P<prefix>\b[Oo]n (?P<host>the node|[\w.-]+): )(?P<command>.*)")
 

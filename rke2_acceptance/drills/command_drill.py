@@ -6,20 +6,20 @@ import shlex
 from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import require_executed
 from rke2_acceptance.drills.run_drill import Drill
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.undo import Undo
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import require_executed
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.findings import Findings
     from rke2_acceptance.drills.availability.gaps import AllowedGap
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.findings import Findings
 
 
 @dataclass

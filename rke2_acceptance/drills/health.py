@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
+from rke2_acceptance.cluster.queries.findings import Findings, format_findings, require_no_findings
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.step import build_display_fields
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Findings, format_findings, require_no_findings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.inventory.parts import Part
-    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.parts import Part
+    from rke2_acceptance.cluster.queries.requests import Client
 
 
 class _Context(Protocol):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Self
 
-from rke2_acceptance.queries.findings import Finding, get_hint_label, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Finding, get_hint_label, split_into_findings
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

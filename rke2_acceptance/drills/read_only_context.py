@@ -14,22 +14,22 @@ from functools import partial
 from operator import not_
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from rke2_acceptance.cluster.queries.findings import check_all, format_findings, require_no_findings
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.queries.results import require_success
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.health import HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.units import DrillUnits
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import check_all, format_findings, require_no_findings
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.requests import Client, HostCommand
     from rke2_acceptance.drills.authorization import Authorization
     from rke2_acceptance.drills.locks import DrillLocks
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.requests import Client, HostCommand
 
 T = TypeVar("T")
 INTERRUPT_WITHOUT_UNDO = "stop at the next safe point without undoing anything"

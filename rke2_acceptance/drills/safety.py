@@ -10,22 +10,22 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.drills.step import StepMode
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.drill_targets import (
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.inventory.drill_targets import (
     find_reason_not_to_reboot,
     find_reason_not_to_stop,
 )
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.host.machine import BOOT_ID_PATH, Machines
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.host.machine import BOOT_ID_PATH, Machines
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.step import StepMode
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.step import Step
-    from rke2_acceptance.inventory.cluster import Node
 
 _STOPS_SERVER_PATTERN = re.compile(
     r"rke2-killall|\bservice\s+rke2-server\s+(?:stop|restart)\b"

@@ -13,8 +13,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from rke2_acceptance.inventory.loader import InventoryError, load_inventory
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.messages.text import format_count, quote_argument
+from rke2_acceptance.common.workstation.examples import find_lab_inventory, find_scenario
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.lab.arguments import USAGE_EXIT_CODE, build_parser
 from rke2_acceptance.lab.components.rolls.registry import CONTROL_LINES
 from rke2_acceptance.lab.faults.catalog import FAULTS
@@ -23,11 +26,8 @@ from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.lab.server import Lab, LabSettings, parse_rtt_seconds
 from rke2_acceptance.lab.ssh.client_files import KUBECONFIG_FILE, SSH_CONFIG_FILE
-from rke2_acceptance.messages.text import format_count, quote_argument
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.state import NodeProgress, NodeStatus, Roll
-from rke2_acceptance.workstation.examples import find_lab_inventory, find_scenario
-from rke2_acceptance.workstation.installation import COMMAND
+from rke2_acceptance.procedures.rolls.events import RollKind
+from rke2_acceptance.procedures.rolls.state import NodeProgress, NodeStatus, Roll
 
 _CONTROL_TIMEOUT_SECONDS = 20.0
 _CLOSED_SOCKET_WARNING = "socket.send() raised exception."

@@ -2,8 +2,8 @@
 
 import argparse
 
-from rke2_acceptance.messages.argument_errors import ConciseParser
-from rke2_acceptance.workstation.installation import COMMAND, get_reports_directory
+from rke2_acceptance.common.messages.argument_errors import ConciseParser
+from rke2_acceptance.common.workstation.installation import COMMAND, get_reports_directory
 
 USAGE_EXIT_CODE = 4
 _DESCRIPTION = "Run the embedded lab, write its inventory, or list the faults that it can simulate."

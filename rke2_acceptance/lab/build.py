@@ -3,7 +3,7 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.cluster.manager import ClusterManager
 from rke2_acceptance.lab.components.argocd import gitops

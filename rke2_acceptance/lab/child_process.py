@@ -15,17 +15,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
-from rke2_acceptance.workstation.examples import (
+from rke2_acceptance.common.workstation.examples import (
     UnknownExampleError,
     find_lab_inventory,
     find_scenario,
 )
-from rke2_acceptance.workstation.installation import PACKAGE_DIR
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.procedures.rolls.state import Roll
 
 # Starting takes well under a second; a machine under full load may need longer.
 _START_TIMEOUT_SECONDS = 30.0

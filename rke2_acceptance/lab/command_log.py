@@ -6,8 +6,10 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from rke2_acceptance.applylog.redaction.environment_secrets import register_environment_secrets
-from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.redaction.environment_secrets import (
+    register_environment_secrets,
+)
+from rke2_acceptance.records.applylog.redaction.redact import redact
 
 
 class CommandLog:

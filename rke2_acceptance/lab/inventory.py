@@ -11,8 +11,8 @@ from typing import Any
 
 import yaml
 
-from rke2_acceptance.inventory.cluster import Cluster, Node
-from rke2_acceptance.inventory.parts import LISTED_PARTS, Part
+from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+from rke2_acceptance.cluster.inventory.parts import LISTED_PARTS, Part
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
 from rke2_acceptance.lab.components.ceph import network as ceph_lan

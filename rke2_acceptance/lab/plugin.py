@@ -9,7 +9,7 @@ import pytest
 
 from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
 from rke2_acceptance.lab.restore_rehearsal import RestoreRehearsal
-from rke2_acceptance.rolls.state import Roll
+from rke2_acceptance.procedures.rolls.state import Roll
 
 _LAB_PROCESS_KEY: pytest.StashKey[LabProcess] = pytest.StashKey()
 _REHEARSAL_KEY: pytest.StashKey[RestoreRehearsal] = pytest.StashKey()

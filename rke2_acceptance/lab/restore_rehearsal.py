@@ -96,7 +96,7 @@ class RestoreRehearsal:
 
 def _remove_failure_records(actions: list[dict[str, Any]]) -> None:
     """Remove the records beside the actions' files, because the replay counts failures again."""
-    from rke2_acceptance.restore.action_file import FAILURE_PREFIX  # noqa: PLC0415
+    from rke2_acceptance.operations.restore.action_file import FAILURE_PREFIX  # noqa: PLC0415
 
     lines = (line for action in actions for line in action["restore-commands"])
     workspaces = {Path(shlex.split(line)[1]).parent for line in lines if line.startswith("bash ")}

@@ -17,13 +17,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
-from rke2_acceptance.inventory.document import (
+from rke2_acceptance.cluster.inventory.document import (
     YAML_ERRORS,
     InventoryError,
     decode_text,
     describe_syntax_error,
 )
-from rke2_acceptance.inventory.health_checks import find_check
+from rke2_acceptance.cluster.inventory.health_checks import find_check
+from rke2_acceptance.cluster.queries.ownership import NETWORK_CHECK
+from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 from rke2_acceptance.lab.api.objects import (
     BUILT_IN_KINDS,
     RESOURCE_TYPES_BY_KIND,
@@ -39,9 +42,6 @@ from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.faults.registry import FaultError
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.replies import CannedReply, is_meant_for_line
-from rke2_acceptance.queries.ownership import NETWORK_CHECK
-from rke2_acceptance.workstation.installation import COMMAND
-from rke2_acceptance.workstation.yaml_loader import FastSafeLoader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

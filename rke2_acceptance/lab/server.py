@@ -12,8 +12,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from rke2_acceptance.inventory.cluster import Cluster
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.cluster import Cluster
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.messages.text import quote_argument
+from rke2_acceptance.common.workstation.installation import LAB_HOLDER_FILE
 from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.port import ApiPort
 from rke2_acceptance.lab.api.tls_server import ApiTlsServer
@@ -30,9 +32,7 @@ from rke2_acceptance.lab.model.world import SSH_PORT, World
 from rke2_acceptance.lab.scenario import Scenario
 from rke2_acceptance.lab.ssh.client_files import KUBECONFIG_FILE
 from rke2_acceptance.lab.ssh.servers import SshServers
-from rke2_acceptance.messages.text import quote_argument
-from rke2_acceptance.rolls.state import Roll
-from rke2_acceptance.workstation.installation import LAB_HOLDER_FILE
+from rke2_acceptance.procedures.rolls.state import Roll
 
 # How many directories of finished labs are kept as evidence.
 _MAX_RETAINED_RUNS = 20

@@ -9,32 +9,32 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.discovery import storage
-from rke2_acceptance.discovery.api_only import discover_through_api
-from rke2_acceptance.discovery.discover import (
+from rke2_acceptance.cluster.inventory.access import ApiLogin
+from rke2_acceptance.cluster.queries.x509 import parse_certificate
+from rke2_acceptance.cluster.transport.errors import TransportError, build_error_finding
+from rke2_acceptance.cluster.transport.kube.user_kubeconfig import load_user_kubeconfig
+from rke2_acceptance.cluster.transport.kubeconfig_client import KubeconfigClient
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.installation import UNDISCOVERED_SUFFIX
+from rke2_acceptance.operations.discovery import storage
+from rke2_acceptance.operations.discovery.api_only import discover_through_api
+from rke2_acceptance.operations.discovery.discover import (
     build_seed,
     describe_discovery_failure,
     mark_undiscovered,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.access import ApiLogin
-from rke2_acceptance.queries.x509 import parse_certificate
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.session.connect import listen_for_secrets
 from rke2_acceptance.session.state import CLIENT
-from rke2_acceptance.transport.errors import TransportError, build_error_finding
-from rke2_acceptance.transport.kube.user_kubeconfig import load_user_kubeconfig
-from rke2_acceptance.transport.kubeconfig_client import KubeconfigClient
-from rke2_acceptance.workstation.installation import UNDISCOVERED_SUFFIX
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.loader import Settings
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.loader import Settings
+    from rke2_acceptance.cluster.transport.kube.user_kubeconfig import UserKubeconfig
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
     from rke2_acceptance.session.output.live import LiveLine
-    from rke2_acceptance.transport.kube.user_kubeconfig import UserKubeconfig
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 KUBECONFIG: Final[pytest.StashKey[UserKubeconfig]] = pytest.StashKey()
 SETTINGS: Final[pytest.StashKey[Settings]] = pytest.StashKey()

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, BinaryIO
 
 import pytest
 
-from rke2_acceptance.backup.check import BackupRequest
 from rke2_acceptance.components.backup.saved_token import SERVER_TOKEN_PATH, read_saved_token
-from rke2_acceptance.procedure.run_kinds import RERUN_FACT
+from rke2_acceptance.operations.backup.check import BackupRequest
+from rke2_acceptance.procedures.model.run_kinds import RERUN_FACT
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:

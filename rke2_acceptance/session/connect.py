@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.applylog.redaction.replies import learn_from_reply
-from rke2_acceptance.queries.secrets import (
+from rke2_acceptance.cluster.queries.secrets import (
     add_password_listener,
     add_reply_listener,
     add_secret_listener,
 )
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.cluster.transport.ssh.credentials import get_passphrase_prompt
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.records.applylog.redaction.replies import learn_from_reply
 from rke2_acceptance.session.sudo_password import load_sudo_password
-from rke2_acceptance.transport.remote_client import RemoteClient
-from rke2_acceptance.transport.ssh.bastion import BastionTransport
-from rke2_acceptance.transport.ssh.credentials import get_passphrase_prompt
 
 if TYPE_CHECKING:
     import pytest
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.transport.ssh.sudo import SudoPassword
     from rke2_acceptance.session.output.live import LiveLine
-    from rke2_acceptance.transport.ssh.sudo import SudoPassword
 
 
 class _Shared:

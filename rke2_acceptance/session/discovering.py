@@ -10,8 +10,15 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.discovery import storage
-from rke2_acceptance.discovery.discover import (
+from rke2_acceptance.cluster.inventory.loader import Settings
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.transport.errors import TransportError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.installation import UNDISCOVERED_SUFFIX
+from rke2_acceptance.drills.notes import LabeledNote
+from rke2_acceptance.operations.discovery import storage
+from rke2_acceptance.operations.discovery.discover import (
     build_seed,
     change_login_server,
     describe_discovery_failure,
@@ -20,13 +27,12 @@ from rke2_acceptance.discovery.discover import (
     discover_cluster,
     mark_undiscovered,
 )
-from rke2_acceptance.discovery.hosts import AgentLoginError, ApiUnavailableError, EtcdOnlyLoginError
-from rke2_acceptance.drills.notes import LabeledNote
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.health.causes import API_CAUSE
-from rke2_acceptance.inventory.loader import Settings
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose, Finding
+from rke2_acceptance.operations.discovery.hosts import (
+    AgentLoginError,
+    ApiUnavailableError,
+    EtcdOnlyLoginError,
+)
+from rke2_acceptance.operations.health.causes import API_CAUSE
 from rke2_acceptance.session import api_only
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.commands.init import print_problems, run_init_command
@@ -39,14 +45,12 @@ from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLIENT, CLUSTER, COMMAND_FAILED, RUN
-from rke2_acceptance.transport.errors import TransportError
-from rke2_acceptance.workstation.installation import UNDISCOVERED_SUFFIX
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.transport.remote_client import RemoteClient
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _NEVER_RETRIED: Final = frozenset({FindingCode.UNKNOWN_HOST_KEY, FindingCode.LOGIN_REFUSED})
 
@@ -202,7 +206,7 @@ def _discover_without_api(
     config: pytest.Config, seed: Cluster, error: ApiUnavailableError
 ) -> Cluster:
     """Return the cluster that etcd's data describes, with the name that discovery would give it."""
-    from rke2_acceptance.discovery.without_api import discover_without_api
+    from rke2_acceptance.operations.discovery.without_api import discover_without_api
 
     name = config.option.rke2_snapshot
     snapshot = Path(os.path.expanduser(name)) if name else None  # noqa: PTH111

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.compat import importer
 from rke2_acceptance.session.arguments import invocation, options
 from rke2_acceptance.session.health import hooks as health_hooks
 from rke2_acceptance.session.helper_modules import rewrite_assertions_in
-from rke2_acceptance.workstation.installation import PACKAGE_DIR, SUITE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -12,29 +12,29 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rke2_acceptance.applylog.explanations import EXPLANATIONS, Explanation, get_health_code
-from rke2_acceptance.applylog.health.results import parse_findings
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.applylog.state.drills import find_running_drills
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.health_checks import find_check
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.procedure.run_kinds import find_run_kind
-from rke2_acceptance.queries.context import Context, node_cause
-from rke2_acceptance.queries.findings import Level, mentions_all, split_into_findings
-from rke2_acceptance.queries.prefetch import RefreshingClient
-from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.inventory.health_checks import find_check
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.context import Context, node_cause
+from rke2_acceptance.cluster.queries.findings import Level, mentions_all, split_into_findings
+from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.procedures.model.run_kinds import find_run_kind
+from rke2_acceptance.records.applylog.explanations import EXPLANATIONS, Explanation, get_health_code
+from rke2_acceptance.records.applylog.health.results import parse_findings
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.state.drills import find_running_drills
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.health.examination.chains import ObjectExaminer
-    from rke2_acceptance.health.examination.evidence import NodeState
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.findings import Finding
-    from rke2_acceptance.queries.polling import Clock
-    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.findings import Finding
+    from rke2_acceptance.cluster.queries.polling import Clock
+    from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.operations.health.examination.chains import ObjectExaminer
+    from rke2_acceptance.operations.health.examination.evidence import NodeState
     from rke2_acceptance.session.gate_causes import CauseFinder
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
@@ -203,8 +203,8 @@ class Examiner:
         if cluster.api_was_down or cluster.is_partial or self._list_disrupted_nodes():
             return []
         if self._objects is None:
-            from rke2_acceptance.health.examination.chains import ObjectExaminer
-            from rke2_acceptance.health.examination.object_reader import ObjectReader
+            from rke2_acceptance.operations.health.examination.chains import ObjectExaminer
+            from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
 
             now = datetime.now(UTC) + cluster.clock_offset
             ctx = Context(cluster, client, "", now, {}, has_open_restore=self._has_open_restore())
@@ -222,8 +222,8 @@ class Examiner:
 
     def _examine_running_nodes(self, findings: Sequence[Finding]) -> list[Explanation]:
         """Explain from its logs why one of RKE2's jobs fails on a node that may well be Ready."""
-        from rke2_acceptance.health.examination.examine import examine_nodes
-        from rke2_acceptance.queries.known_causes import Topic
+        from rke2_acceptance.cluster.queries.known_causes import Topic
+        from rke2_acceptance.operations.health.examination.examine import examine_nodes
 
         cluster = self.run.cluster
         ids: dict[Topic | None, dict[str, list[str]]] = {}
@@ -280,7 +280,7 @@ class Examiner:
                 ids_by_node.setdefault(agent.name, ["H13.unknown cluster"])
         if not ids_by_node:
             return []
-        from rke2_acceptance.health.examination.examine import MAX_NODES, examine_nodes
+        from rke2_acceptance.operations.health.examination.examine import MAX_NODES, examine_nodes
 
         results = self._health_results
         names = ids_by_node.keys() - results.keys() - self._list_disrupted_nodes()
@@ -320,7 +320,7 @@ class Examiner:
 
         A gate can fail for other reasons too, so a node on which RKE2 works is left alone.
         """
-        from rke2_acceptance.health.examination.examine import examine_nodes
+        from rke2_acceptance.operations.health.examination.examine import examine_nodes
 
         cluster = self.run.cluster
         text = " ".join(finding.headline for finding in findings)

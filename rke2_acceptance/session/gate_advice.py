@@ -5,13 +5,13 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.health.results import RESULTS
+from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.findings import format_findings, split_into_findings
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.health.repair_filter import filter_findings
-from rke2_acceptance.procedure.run_kinds import find_run_kind
-from rke2_acceptance.queries.context import Context
-from rke2_acceptance.queries.findings import format_findings, split_into_findings
+from rke2_acceptance.operations.health.repair_filter import filter_findings
+from rke2_acceptance.procedures.model.run_kinds import find_run_kind
+from rke2_acceptance.records.applylog.health.results import RESULTS
 from rke2_acceptance.session.restore.ended import find_open_restore
 
 if TYPE_CHECKING:

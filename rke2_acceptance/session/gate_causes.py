@@ -9,29 +9,38 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rke2_acceptance.applylog.explanations import CAUSES, Explanation
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import (
+    Fix,
+    format_findings,
+    reword,
+    split_into_findings,
+)
+from rke2_acceptance.cluster.queries.prefetch import RefreshingClient, prefetch
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.findings.causes import IF_INCONCLUSIVE, Cause
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.health.examination.examine import examine_nodes
-from rke2_acceptance.health.examination.gate_causes import MAX_WORKERS, Causes, query_causes
-from rke2_acceptance.health.repair_filter import filter_findings
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.context import Context
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Fix, format_findings, reword, split_into_findings
-from rke2_acceptance.queries.prefetch import RefreshingClient, prefetch
-from rke2_acceptance.queries.query import run_query
+from rke2_acceptance.operations.health.examination.examine import examine_nodes
+from rke2_acceptance.operations.health.examination.gate_causes import (
+    MAX_WORKERS,
+    Causes,
+    query_causes,
+)
+from rke2_acceptance.operations.health.repair_filter import filter_findings
+from rke2_acceptance.records.applylog.explanations import CAUSES, Explanation
 from rke2_acceptance.session.records import serialize_finding
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Finding
-    from rke2_acceptance.queries.polling import Clock
-    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Finding
+    from rke2_acceptance.cluster.queries.polling import Clock
+    from rke2_acceptance.cluster.queries.requests import Client
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
 

@@ -6,12 +6,12 @@ import inspect
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.transport.gate_reader import GateReader
+from rke2_acceptance.cluster.transport.lazy_kubernetes import import_kubernetes_client
 from rke2_acceptance.session.marks import GATE_TESTS
-from rke2_acceptance.transport.gate_reader import GateReader
-from rke2_acceptance.transport.lazy_kubernetes import import_kubernetes_client
 
 if TYPE_CHECKING:
-    from rke2_acceptance.procedure.gate import Step
+    from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import INTERNAL_PACKAGES
+from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import HttpResponse
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.session.marks import get_gate_or_check, is_plain_drill
 from rke2_acceptance.session.outcomes import RunInterruptedError
 from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER

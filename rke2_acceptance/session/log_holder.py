@@ -5,16 +5,16 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog import anchors, holder
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.workstation.installation import LAB_HOLDER_FILE
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.installation import LAB_HOLDER_FILE
+from rke2_acceptance.records.applylog import anchors, holder
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.record import LineKind
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from rke2_acceptance.procedure.gate import Step
+    from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.session.run_state import RunState
 
 

@@ -7,12 +7,12 @@ from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from rke2_acceptance.queries.query import Observer
+    from rke2_acceptance.cluster.queries.query import Observer
 
 OBSERVERS: Final = {
-    "units": "queries.host.units:Units",
-    "nodes": "queries.kube.nodes:Nodes",
-    "pods": "queries.kube.pods:Pods",
+    "units": "cluster.queries.host.units:Units",
+    "nodes": "cluster.queries.kube.nodes:Nodes",
+    "pods": "cluster.queries.kube.pods:Pods",
     "argocd": "components.argocd.argocd:ArgoCd",
     "argocd_cli": "components.argocd.cli:ArgoCdCli",
     "argocd_manifest": "components.argocd.manifest:ArgoCdManifest",
@@ -44,7 +44,7 @@ OBSERVERS: Final = {
     "node_heartbeat": "components.nodes.readiness:NodeHeartbeat",
     "rke2": "components.nodes.rke2:Rke2",
     "components": "components.pods.system_components:Components",
-    "daemonsets": "queries.kube.workloads:DaemonSets",
+    "daemonsets": "cluster.queries.kube.workloads:DaemonSets",
     "dns": "components.pods.dns:Dns",
     "ansible_hosts": "components.preconditions.ansible_hosts:AnsibleHosts",
     "provisioning": "components.preconditions.bastion:Provisioning",

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
 

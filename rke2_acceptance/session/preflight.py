@@ -9,20 +9,22 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.health.results import LEFT_OUT
+from rke2_acceptance.cluster.inventory.access import Login
+from rke2_acceptance.cluster.inventory.cluster import Node, Role
+from rke2_acceptance.cluster.inventory.document import InventoryError, decode_text
+from rke2_acceptance.cluster.inventory.names import expand_host_name
+from rke2_acceptance.common.messages.text import quote_argument, suggest_names
+from rke2_acceptance.common.workstation.installation import PREFLIGHT_SUFFIX
+from rke2_acceptance.common.workstation.small_file import UnreadableFileError, read_small_file
 from rke2_acceptance.components.nodes.private_files import MAX_FILE_BYTES, PrivateFile
-from rke2_acceptance.discovery.discover import build_seed, use_nodes
-from rke2_acceptance.inventory.access import Login
-from rke2_acceptance.inventory.cluster import Node, Role
-from rke2_acceptance.inventory.document import InventoryError, decode_text
-from rke2_acceptance.inventory.names import expand_host_name
-from rke2_acceptance.messages.text import quote_argument, suggest_names
-from rke2_acceptance.preflight.machines import PreflightRequest
-from rke2_acceptance.procedure.run_kinds import RERUN_FACT
-from rke2_acceptance.report import layout
-from rke2_acceptance.report.cards import CardStatus
-from rke2_acceptance.report.health.cards import build_health_cards
-from rke2_acceptance.rolls.version import Rke2Version
+from rke2_acceptance.operations.discovery.discover import build_seed, use_nodes
+from rke2_acceptance.operations.preflight.machines import PreflightRequest
+from rke2_acceptance.procedures.model.run_kinds import RERUN_FACT
+from rke2_acceptance.procedures.rolls.version import Rke2Version
+from rke2_acceptance.records.applylog.health.results import LEFT_OUT
+from rke2_acceptance.records.report import layout
+from rke2_acceptance.records.report.cards import CardStatus
+from rke2_acceptance.records.report.health.cards import build_health_cards
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import add_prefixes
 from rke2_acceptance.session.arguments.validation import SSH_HOST_PATTERN
@@ -30,13 +32,11 @@ from rke2_acceptance.session.output.run_summary import get_run_summary
 from rke2_acceptance.session.output.screen import Screen
 from rke2_acceptance.session.restore.ended import find_open_restore
 from rke2_acceptance.session.state import CLUSTER
-from rke2_acceptance.workstation.installation import PREFLIGHT_SUFFIX
-from rke2_acceptance.workstation.small_file import UnreadableFileError, read_small_file
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.session.run import Run
 
 _REQUEST: Final = pytest.StashKey[PreflightRequest]()

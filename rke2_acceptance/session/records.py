@@ -5,35 +5,40 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, cast
 
-from rke2_acceptance.applylog import evidence
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.health import compact
-from rke2_acceptance.applylog.health.results import LEFT_OUT, is_left_out
-from rke2_acceptance.applylog.record import API_ONLY_FIELD, GateRecord, LineKind, dict_or_empty
-from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
-from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.inventory.access import NOT_CHECKED
-from rke2_acceptance.inventory.health_checks import find_check
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.health_checks import find_check
+from rke2_acceptance.cluster.queries.findings import (
     Finding,
     FindingsMessage,
     format_findings,
     get_hint_label,
 )
-from rke2_acceptance.queries.requests import CommandResult, ExecResult, HttpResponse
-from rke2_acceptance.queries.results import withhold_user_fields
-from rke2_acceptance.report.left_out import explain_unmeasured
+from rke2_acceptance.cluster.queries.requests import CommandResult, ExecResult, HttpResponse
+from rke2_acceptance.cluster.queries.results import withhold_user_fields
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.records.applylog import evidence
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.health import compact
+from rke2_acceptance.records.applylog.health.results import LEFT_OUT, is_left_out
+from rke2_acceptance.records.applylog.record import (
+    API_ONLY_FIELD,
+    GateRecord,
+    LineKind,
+    dict_or_empty,
+)
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
+from rke2_acceptance.records.report.left_out import explain_unmeasured
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import Request, Result
     from rke2_acceptance.drills.recovery import UndoFailedError
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request, Result
     from rke2_acceptance.session.run_state import RunState
 
 _MAX_LOGGED_ITEMS = 50

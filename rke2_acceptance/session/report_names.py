@@ -10,9 +10,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.private_directory import PrivateDirectory
-from rke2_acceptance.workstation.installation import SUITE_DIR
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,7 +30,7 @@ def name_selection(config: pytest.Config) -> str:
         return "adopt"
     parts = [",".join(option.gate) or option.markexpr or _name_paths(config)]
     if option.keyword:
-        from rke2_acceptance.applylog.redaction.redact import redact
+        from rke2_acceptance.records.applylog.redaction.redact import redact
 
         parts.append(redact(option.keyword))
     if config.getoption("lf", None):

@@ -6,27 +6,27 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.declarations import (
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.components.nodes.identity import Identity
+from rke2_acceptance.records.applylog.declarations import (
     DIGEST_FACT,
     describe_changed_code,
     has_other_claim,
 )
-from rke2_acceptance.applylog.describe import ATTESTATION_FACT
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.liveness import RunLock
-from rke2_acceptance.applylog.record import (
+from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.liveness import RunLock
+from rke2_acceptance.records.applylog.record import (
     API_IDENTITY_PREFIX,
     GateRecord,
     LineKind,
     is_same_cluster,
 )
-from rke2_acceptance.applylog.state import history
-from rke2_acceptance.applylog.state.drills import find_running_drills
-from rke2_acceptance.components.nodes.identity import Identity
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.report.drill_advice import list_due_undos
+from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state.drills import find_running_drills
+from rke2_acceptance.records.report.drill_advice import list_due_undos
 from rke2_acceptance.session.batch import prefetch_phase
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.gate_reads import prepare_fixtures
@@ -39,11 +39,11 @@ from rke2_acceptance.session.records import Recorder, build_undo_record
 from rke2_acceptance.session.run_state import RunState
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.drills.recovery import UndoFailedError
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.gates import Gate
-    from rke2_acceptance.procedure.gate import Step
+    from rke2_acceptance.procedures.gates import Gate
+    from rke2_acceptance.procedures.model.gate import Step
+    from rke2_acceptance.records.applylog.state.log_state import LogState
     from rke2_acceptance.session.changes.drills import DrillManager
     from rke2_acceptance.session.outcomes import GateAttempt
 

@@ -7,30 +7,30 @@ from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.record import GateRecord, LineKind
-from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.gates import build_graph, group_nodes_by_role, is_verdict_reusable
-from rke2_acceptance.queries.polling import SharedTimeouts
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.polling import SharedTimeouts
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.procedures.gates import build_graph, group_nodes_by_role, is_verdict_reusable
+from rke2_acceptance.records.applylog import anchors
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.record import GateRecord, LineKind
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.session.order.prerequisite_cache import PrerequisiteCache
 from rke2_acceptance.session.output.live import LiveLine
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from rke2_acceptance.applylog.ledger import Ledger
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.gates import Gate
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedure.gate import Step
-    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+    from rke2_acceptance.common.findings.attestations import Attestation
+    from rke2_acceptance.procedures.gates import Gate
+    from rke2_acceptance.procedures.model.gate import Step
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
+    from rke2_acceptance.records.applylog.ledger import Ledger
     from rke2_acceptance.session.arguments.adoption import AdoptedGate
     from rke2_acceptance.session.changes.drill_activity import DrillActivity
     from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 
 @dataclass

@@ -10,8 +10,8 @@ from rke2_acceptance.session.state import CLIENT, CLUSTER
 if TYPE_CHECKING:
     import pytest
 
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
     from rke2_acceptance.session.output.live import LiveLine
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 
 def get_shared_client(config: pytest.Config, live: LiveLine) -> RemoteClient:

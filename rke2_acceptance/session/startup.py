@@ -16,14 +16,20 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 
-from rke2_acceptance.applylog.declarations import (
+from rke2_acceptance.common.workstation.installation import (
+    COMMAND,
+    COMMAND_NAME,
+    IS_INSTALLED,
+    PACKAGE_DIR,
+)
+from rke2_acceptance.procedures.gates import GateScope, use_declarations
+from rke2_acceptance.records.applylog.declarations import (
     DECLARED_FIELD,
     describe_changed_gates,
     keep_removed_gates,
 )
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.record import API_ONLY_FIELD, LineKind
-from rke2_acceptance.gates import GateScope, use_declarations
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.record import API_ONLY_FIELD, LineKind
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.changes.drills import DrillManager, parse_window_seconds
@@ -32,17 +38,11 @@ from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check, get_n
 from rke2_acceptance.session.order import adopting, attesting, selection
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.state import CLUSTER, DECLARATIONS, LEFT_OUT_GATES
-from rke2_acceptance.workstation.installation import (
-    COMMAND,
-    COMMAND_NAME,
-    IS_INSTALLED,
-    PACKAGE_DIR,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.procedure.declarations import Declarations
+    from rke2_acceptance.procedures.model.declarations import Declarations
     from rke2_acceptance.session.commands.dry_run import PlanSection
     from rke2_acceptance.session.interrupts import SignalHandler
 

@@ -6,19 +6,19 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedure.declarations import Declarations
-    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+    from rke2_acceptance.operations.roll_checks.context import RollContext
+    from rke2_acceptance.procedures.model.declarations import Declarations
     from rke2_acceptance.session.interrupts import SignalHandler
     from rke2_acceptance.session.rolls.request import RollRequest
     from rke2_acceptance.session.run import Run
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 CLUSTER: pytest.StashKey[Cluster] = pytest.StashKey()
 ERROR_HAS_COMMAND: pytest.StashKey[bool] = pytest.StashKey()

@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.cluster.transport.errors import to_printable_line
+from rke2_acceptance.cluster.transport.ssh.sudo import SudoPassword
+from rke2_acceptance.common.workstation.small_file import UnreadableFileError, read_small_file
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.session.arguments.invocation import PREFLIGHT_PLUGIN
 from rke2_acceptance.session.arguments.options import Terminal
-from rke2_acceptance.transport.errors import to_printable_line
-from rke2_acceptance.transport.ssh.sudo import SudoPassword
-from rke2_acceptance.workstation.small_file import UnreadableFileError, read_small_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
 
 _TERMINAL: Final = Path("/dev/tty")
 _MAX_PASSWORD_BYTES: Final = 255

@@ -12,28 +12,29 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.redaction import environment_secrets
-from rke2_acceptance.messages.text import sanitize
+from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.redaction import environment_secrets
 from rke2_acceptance.session.arguments import invocation, validation
 from rke2_acceptance.session.health.selection import is_health_only
 from rke2_acceptance.session.order import adopting
 from rke2_acceptance.session.report_names import name_selection, reserve_report
 from rke2_acceptance.session.state import CLUSTER, INVENTORY_SOURCE, SUITE_ACTIVE
-from rke2_acceptance.workstation.installation import PACKAGE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.applylog.ledger import Ledger
-    from rke2_acceptance.applylog.state.log_state import LogState
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.inventory.loader import Settings
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.loader import Settings
+    from rke2_acceptance.records.applylog.ledger import Ledger
+    from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 DEFAULT_REPORT: pytest.StashKey[Path] = pytest.StashKey()
 _STYLE_SHEETS: Final = tuple(
-    PACKAGE_DIR / "report/pages/templates" / name for name in ("style.css", "pytest_html.css")
+    PACKAGE_DIR / "records/report/pages/templates" / name
+    for name in ("style.css", "pytest_html.css")
 )
 _LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
@@ -49,7 +50,7 @@ def load_cluster(config: pytest.Config) -> Cluster | None:
     if cluster:
         config.stash[INVENTORY_SOURCE] = "none (from --server)"
     elif settings is None and (chosen := invocation.find_inventory(config)):
-        from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+        from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
 
         path, source = chosen
         with convert_to_usage_error(InventoryError):
@@ -78,7 +79,7 @@ def _load_settings(config: pytest.Config) -> Settings | None:
     )
     if not (path and invocation.discovers_cluster(config)):
         return None
-    from rke2_acceptance.inventory.loader import InventoryError, load_settings
+    from rke2_acceptance.cluster.inventory.loader import InventoryError, load_settings
 
     with convert_to_usage_error(InventoryError):
         settings = load_settings(Path(path))
@@ -108,7 +109,7 @@ def convert_to_usage_error(error_type: type[Exception]) -> Iterator[None]:
 
 def open_ledger(config: pytest.Config) -> Ledger:
     """Return the cluster's apply log, or raise `UsageError` if it is unwritable or corrupt."""
-    from rke2_acceptance.applylog.ledger import Ledger
+    from rke2_acceptance.records.applylog.ledger import Ledger
 
     if _LEDGER not in config.stash:
         with convert_to_usage_error(LedgerError):
@@ -119,14 +120,14 @@ def open_ledger(config: pytest.Config) -> Ledger:
 
 def has_log(config: pytest.Config) -> bool:
     """Return whether the cluster has an apply log. Unlike `read_log`, this creates none."""
-    from rke2_acceptance.applylog.chain import LOG_FILE
+    from rke2_acceptance.records.applylog.chain import LOG_FILE
 
     return os.path.lexists(Path(config.option.reports, config.stash[CLUSTER].name, LOG_FILE))
 
 
 def read_log(config: pytest.Config) -> LogState:
     """Return the state of the log. A run that only plans or lists opens it read-only."""
-    from rke2_acceptance.applylog.state.log_state import LogReader
+    from rke2_acceptance.records.applylog.state.log_state import LogReader
 
     read_only = config.option.plan or config.option.collectonly
     folder = Path(config.option.reports) / config.stash[CLUSTER].name
@@ -165,7 +166,7 @@ def _read_image_option(config: pytest.Config) -> dict[str, str]:
     """Return the entry of the inventory's `images` that `--network-image` replaces, if given."""
     if (image := config.option.rke2_network_image) is None:
         return {}
-    from rke2_acceptance.inventory.values import REFERENCE_PATTERN
+    from rke2_acceptance.cluster.inventory.values import REFERENCE_PATTERN
 
     if not re.fullmatch(REFERENCE_PATTERN, image) or "://" in image:
         raise pytest.UsageError(

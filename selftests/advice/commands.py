@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from functools import cache
 from types import SimpleNamespace
 
-from rke2_acceptance.gates import GATES, Phase
-from rke2_acceptance.report.command import main as applylog
+from rke2_acceptance.procedures.gates import GATES, Phase
+from rke2_acceptance.records.report.command import main as applylog
 from rke2_acceptance.session.arguments import adoption, options
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.order import attesting

@@ -11,26 +11,26 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.report import advice
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import GATES
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report import advice
 from rke2_acceptance.session.order import admission
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes
 from rke2_acceptance.session.records import serialize_findings
 from rke2_acceptance.session.run import Run
 from selftests.advice.commands import commands_in
-from selftests.applylog.log_builder import (
+from selftests.project.tree import ROOT
+from selftests.records.applylog.log_builder import (
     IDENTITY,
     NODES,
     LogBuilder,
     build_record,
     get_passing_verdict,
 )
-from selftests.project.tree import ROOT
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 READ_ONLY = [gate for gate in GATES if not gate.needs_authorization]

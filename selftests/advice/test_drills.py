@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.applylog.state.drills import RunningDrill, find_running_drills
+from rke2_acceptance.records.applylog.state.drills import RunningDrill, find_running_drills
 from selftests.advice.commands import NextStep, commands_in, status
 from selftests.advice.following import FOLLOW_ALL, follow_after_drill
 from selftests.drills.killed import drill, lab_and_runners

@@ -4,22 +4,28 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import GATES, Phase
-from rke2_acceptance.queries.findings import Finding, format_findings
-from rke2_acceptance.report import layout
-from rke2_acceptance.report.advice import add_target_options
-from rke2_acceptance.report.cards import build_problem_cards
-from rke2_acceptance.report.console import format_status_lines
-from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.cluster.queries.findings import Finding, format_findings
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import GATES, Phase
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.report import layout
+from rke2_acceptance.records.report.advice import add_target_options
+from rke2_acceptance.records.report.cards import build_problem_cards
+from rke2_acceptance.records.report.console import format_status_lines
+from rke2_acceptance.records.report.layout import wrap_text
 from rke2_acceptance.session.output.reporting import format_explanation
 from rke2_acceptance.session.output.screen import RowBuffer
 from rke2_acceptance.session.records import serialize_findings
 from selftests.advice.checking import check_headline
 from selftests.advice.following import REPRESENTATIVES
-from selftests.applylog.log_builder import AT, IDENTITY, OTHER_IDENTITY, LogBuilder, build_record
 from selftests.passed import pass_all_before
+from selftests.records.applylog.log_builder import (
+    AT,
+    IDENTITY,
+    OTHER_IDENTITY,
+    LogBuilder,
+    build_record,
+)
 from selftests.scenarios.replay import SCENARIOS, replay
 
 

@@ -4,9 +4,9 @@ import pytest
 
 from bench import page_load, synthetic_log
 from bench.page_load import PageTimings, check_page_goals, format_comparison
-from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.chain import read_log_lines
-from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.records.applylog import anchors
+from rke2_acceptance.records.applylog.chain import read_log_lines
+from rke2_acceptance.records.applylog.record import LineKind
 
 
 def build_timings(entries, seconds, page=4_000_000):

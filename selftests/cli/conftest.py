@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from rke2_acceptance import cli
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.session.commands import launcher
-from rke2_acceptance.workstation.installation import COMMAND
 
 
 @pytest.fixture

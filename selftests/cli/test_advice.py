@@ -4,13 +4,13 @@ import shlex
 
 import pytest
 
-from rke2_acceptance.applylog.chain import LOG_FILE
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.messages.argument_errors import explain_argparse_error
-from rke2_acceptance.report.advice import make_command_formatter
+from rke2_acceptance.common.messages.argument_errors import explain_argparse_error
+from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
+from rke2_acceptance.records.applylog.chain import LOG_FILE
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.report.advice import make_command_formatter
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
-from rke2_acceptance.workstation.installation import COMMAND, COMMAND_NAME
 
 
 def log_run(reports, cluster, line, status=0):

@@ -13,8 +13,8 @@ import pytest
 from rke2_acceptance.cli import backup
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.lab.components.etcd.database import PAGE_BYTES, build_meta_page
-from rke2_acceptance.monitoring.backup import BackupResult
-from rke2_acceptance.monitoring.result import build_schema
+from rke2_acceptance.records.monitoring.backup import BackupResult
+from rke2_acceptance.records.monitoring.result import build_schema
 from selftests.components.backup.builder import (
     CANARY,
     PASSWORD,

@@ -2,14 +2,14 @@
 
 import pytest
 
-from rke2_acceptance.applylog.chain import LOG_FILE
 from rke2_acceptance.cli import catalog
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.workstation.installation import EXAMPLES_DIR
 from rke2_acceptance.lab.model import layout
-from rke2_acceptance.report import command
+from rke2_acceptance.procedures.gates import build_graph
+from rke2_acceptance.records.applylog.chain import LOG_FILE
+from rke2_acceptance.records.report import command
 from rke2_acceptance.session.checks import collection
-from rke2_acceptance.workstation.installation import EXAMPLES_DIR
 
 EXAMPLE = EXAMPLES_DIR / "load-balancer.yaml"
 CLUSTER = load_inventory(EXAMPLE)

@@ -6,8 +6,8 @@ import shlex
 import pytest
 
 from rke2_acceptance.cli.usage import SUBCOMMANDS
-from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.procedures.gates import GATES
 
 
 @pytest.mark.parametrize("line", ["--help", "-h", "help", "--lab --help"])

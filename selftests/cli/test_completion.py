@@ -8,7 +8,7 @@ import pytest
 
 from rke2_acceptance.cli.completion import complete
 from rke2_acceptance.cli.usage import SUBCOMMANDS
-from rke2_acceptance.workstation.installation import EXAMPLES_DIR
+from rke2_acceptance.common.workstation.installation import EXAMPLES_DIR
 
 INVENTORY = EXAMPLES_DIR / "load-balancer.yaml"
 

@@ -6,14 +6,14 @@ import pytest
 
 from rke2_acceptance.cli.examples import main
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
-from rke2_acceptance.workstation.examples import (
+from rke2_acceptance.common.workstation.examples import (
     TEMPLATES,
     find_lab_inventory,
     find_scenario,
     list_inventories,
     list_scenarios,
 )
+from rke2_acceptance.lab.child_process import LabProcess, LabProcessError
 from selftests.project.tree import ROOT
 
 EDGE = ROOT / "inventories/examples/edge.yaml"

@@ -6,16 +6,16 @@ import pytest
 
 from rke2_acceptance.cli import catalog
 from rke2_acceptance.cli.usage import UsageError
-from rke2_acceptance.findings.catalog import find_entry, load_catalog
-from rke2_acceptance.health.policy import apply_waivers
-from rke2_acceptance.inventory.health_checks import CHECKS
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.queries.finding_catalog import list_repair_steps
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.report.advice import add_target_options
-from rke2_acceptance.report.health.cards import build_health_cards
-from rke2_acceptance.workstation.installation import PACKAGE_DIR, SUITE_DIR
-from selftests.health.core.runs import Runs
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.finding_catalog import list_repair_steps
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.catalog import find_entry, load_catalog
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
+from rke2_acceptance.operations.health.policy import apply_waivers
+from rke2_acceptance.records.report.advice import add_target_options
+from rke2_acceptance.records.report.health.cards import build_health_cards
+from selftests.operations.health.core.runs import Runs
 
 CODES = [code for check in CHECKS for code in check.codes]
 INVENTORY = (SUITE_DIR / "inventories/examples/single-server.yaml").read_text()

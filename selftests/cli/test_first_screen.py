@@ -8,12 +8,12 @@ from datetime import timedelta
 import pytest
 
 from rke2_acceptance import cli
-from rke2_acceptance.report.left_out import list_left_out, summarize_left_out
-from rke2_acceptance.report.run_summary import build_run_cards
+from rke2_acceptance.common.workstation.installation import COMMAND, SUITE_DIR
+from rke2_acceptance.records.report.left_out import list_left_out, summarize_left_out
+from rke2_acceptance.records.report.run_summary import build_run_cards
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.health.selection import resolve_checks
-from rke2_acceptance.workstation.installation import COMMAND, SUITE_DIR
-from selftests.health.core.runs import Runs
+from selftests.operations.health.core.runs import Runs
 
 EXAMPLE = SUITE_DIR / "inventories/examples/single-server.yaml"
 REASONS = {

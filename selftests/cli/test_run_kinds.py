@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.cli.usage import SUBCOMMANDS
-from rke2_acceptance.procedure.run_kinds import (
+from rke2_acceptance.procedures.model.run_kinds import (
     RUN_KINDS,
     find_run_kind,
     list_selected_kinds,

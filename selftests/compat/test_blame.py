@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from rke2_acceptance.gates import get_gate
+from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.session.outcomes import format_error
 
 

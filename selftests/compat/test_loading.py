@@ -2,10 +2,12 @@
 
 import subprocess
 import sys
+from importlib import import_module
 
 import pytest
 
-from selftests.project.tree import ROOT
+from rke2_acceptance.compat import MOVED_PACKAGES
+from selftests.project.tree import ROOT, modules
 from selftests.session.suite import environment
 
 pytestmark = pytest.mark.thorough
@@ -40,7 +42,7 @@ def test_nodes(health, cluster, nodes):
 BYPASS_THE_HOOK = """
 import pytest, rke2_acceptance
 del sys.meta_path[0]
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding
 pytest.main(["--markers"])
 assert Finding("observed", right="expected").expected == "expected"
 """
@@ -67,9 +69,9 @@ def list_loaded_modules(code, *arguments, cwd=ROOT):
         timeout=900,
         check=False,
     )
-    output, _, modules = process.stdout.rpartition("\nmodules:")
+    output, _, loaded = process.stdout.rpartition("\nmodules:")
     assert process.returncode == 0, output + process.stderr
-    return {name for name in modules.split() if name.startswith("rke2_acceptance.compat")}
+    return {name for name in loaded.split() if name.startswith("rke2_acceptance.compat")}
 
 
 @pytest.mark.parametrize(
@@ -137,3 +139,25 @@ def test_a_moved_submodule_has_its_old_names_even_if_its_successor_is_already_im
         "hubble.summed"
     )
     assert "rke2_acceptance.compat.aliases" in list_loaded_modules(code)
+
+
+def test_every_module_of_a_moved_package_is_the_same_object_under_its_old_path():
+    moves = [
+        (f"rke2_acceptance.{old}{module.removeprefix(f'rke2_acceptance.{new}')}", module)
+        for old, new in MOVED_PACKAGES.items()
+        for module in modules()
+        if f"{module}.".startswith(f"rke2_acceptance.{new}.")
+    ]
+    assert len(moves) > 400
+    code = (
+        "from importlib import import_module\n"
+        f"for old, new in {moves!r}:\n"
+        "    assert import_module(old) is import_module(new), old\n"
+        "    assert import_module(old).__spec__.name == new, old\n"
+    )
+    assert "rke2_acceptance.compat.aliases" in list_loaded_modules(code)
+
+
+def test_a_moved_package_has_no_other_modules():
+    with pytest.raises(ModuleNotFoundError, match=r"'rke2_acceptance\.health\.nonesuch'"):
+        import_module("rke2_acceptance.health.nonesuch")

@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 
 AT = datetime(2026, 12, 1, 4, 0, tzinfo=UTC)
 

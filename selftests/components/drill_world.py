@@ -3,10 +3,15 @@
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from rke2_acceptance.cluster.queries.requests import (
+    ConnectionRejected,
+    NoResponse,
+    TcpConnected,
+    TcpProbe,
+)
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.queries.requests import ConnectionRejected, NoResponse, TcpConnected, TcpProbe
 from selftests.components.world import AT, World, wetopi
 
 SILENT = "silent"

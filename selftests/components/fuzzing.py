@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.cluster.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

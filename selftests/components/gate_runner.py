@@ -7,15 +7,15 @@ from functools import cache, partial
 from importlib import import_module
 from typing import Any
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.gates import get_gate
-from rke2_acceptance.queries.host.units import SERVICE_PROPERTIES
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.query import BoundQueryMethod
+from rke2_acceptance.cluster.queries.host.units import SERVICE_PROPERTIES
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.queries.query import BoundQueryMethod
+from rke2_acceptance.cluster.transport.api_client import BastionApiClient
+from rke2_acceptance.cluster.transport.gate_reader import GateReader
+from rke2_acceptance.cluster.transport.host import ClusterHost
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
-from rke2_acceptance.transport.api_client import BastionApiClient
-from rke2_acceptance.transport.gate_reader import GateReader
-from rke2_acceptance.transport.host import ClusterHost
 from selftests.components.world import Reply, World, build_result
 
 FILES = (

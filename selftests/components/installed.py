@@ -6,7 +6,7 @@ from datetime import timedelta
 from functools import cache
 from typing import Any
 
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.requests import (
     WORKSTATION,
     ExecResult,
     HttpResponse,

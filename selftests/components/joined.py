@@ -9,14 +9,14 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote
 
-from rke2_acceptance.lab.api.objects import add_required_pod_fields
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.requests import (
     ConnectionRejected,
     HostCommand,
     HttpResponse,
     KubeGet,
     NoResponse,
 )
+from rke2_acceptance.lab.api.objects import add_required_pod_fields
 from selftests.components.texts import CPS, startup_replies, unit
 from selftests.components.world import AT, Reply, World, build_result, wetopi
 

@@ -4,7 +4,7 @@ import os
 import subprocess
 from datetime import UTC, datetime
 
-from rke2_acceptance.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.requests import CommandResult
 
 UNIT = """\
 [Service]

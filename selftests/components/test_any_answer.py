@@ -9,6 +9,12 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.files import parse_stat
+from rke2_acceptance.cluster.queries.host.units import parse_unit
+from rke2_acceptance.cluster.queries.kube.events import parse_warning_events
+from rke2_acceptance.cluster.queries.kube.namespaces import parse_namespace, parse_namespaces
+from rke2_acceptance.cluster.queries.kube.nodes import parse_node, parse_nodes
+from rke2_acceptance.cluster.queries.kube.pods import parse_pod, parse_pods
 from rke2_acceptance.components.cilium.endpoints import parse_ciliumnodes
 from rke2_acceptance.components.etcd.etcd import parse_endpoint_health, parse_member_list
 from rke2_acceptance.components.nodes.api import parse_readyz
@@ -25,13 +31,7 @@ from rke2_acceptance.components.vip.keepalived_config import (
     parse_keepalived_config,
 )
 from rke2_acceptance.components.vip.vip import parse_interface_addresses
-from rke2_acceptance.gates import GATES, GateScope, Phase
-from rke2_acceptance.queries.host.files import parse_stat
-from rke2_acceptance.queries.host.units import parse_unit
-from rke2_acceptance.queries.kube.events import parse_warning_events
-from rke2_acceptance.queries.kube.namespaces import parse_namespace, parse_namespaces
-from rke2_acceptance.queries.kube.nodes import parse_node, parse_nodes
-from rke2_acceptance.queries.kube.pods import parse_pod, parse_pods
+from rke2_acceptance.procedures.gates import GATES, GateScope, Phase
 from selftests.components.fuzzing import VALUES, ParserFuzzTests
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, build_joined_world

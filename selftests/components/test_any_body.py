@@ -6,9 +6,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.gates import GateScope
-from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.runbook.tables import phase_d, phase_d2
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.procedures.gates import GateScope
+from rke2_acceptance.procedures.runbook.tables import phase_d, phase_d2
 from selftests.components.fuzzing import replace_random_json_value
 from selftests.components.gate_runner import list_declared_queries, record_queries_used, run_gate
 from selftests.components.joined import WORKERS, build_joined_world

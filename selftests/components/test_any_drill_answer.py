@@ -7,13 +7,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.cluster.queries.host.machine import parse_boot_id
+from rke2_acceptance.cluster.queries.kube.model import parse_list
+from rke2_acceptance.cluster.queries.kube.workloads import Budget, ReplicaSet
 from rke2_acceptance.components.control_plane.outage import parse_listeners, parse_mounts
 from rke2_acceptance.components.etcd.snapshots import parse_snapshot_list
 from rke2_acceptance.components.etcd.status import parse_member_statuses
 from rke2_acceptance.components.nodes.journal import parse_journal, parse_pod_log
-from rke2_acceptance.components.restore.snapshot import parse_marker
-from rke2_acceptance.components.restore.verification import parse_pod_sandboxes
-from rke2_acceptance.components.restore.workloads_before_restore import (
+from rke2_acceptance.components.restore_drill.snapshot import parse_marker
+from rke2_acceptance.components.restore_drill.verification import parse_pod_sandboxes
+from rke2_acceptance.components.restore_drill.workloads_before_restore import (
     parse_cni_daemonsets,
     parse_namespace_names,
     parse_object_names,
@@ -24,16 +27,18 @@ from rke2_acceptance.drills.units import (
     parse_server_services,
     parse_transient_units,
 )
-from rke2_acceptance.queries.host.machine import parse_boot_id
-from rke2_acceptance.queries.kube.model import parse_list
-from rke2_acceptance.queries.kube.workloads import Budget, ReplicaSet
 from selftests.components import k3s
 from selftests.components.control_plane.test_fault_proof import LISTENERS, ROOT
 from selftests.components.etcd.test_etcd_status import endpoint, statuses
 from selftests.components.fuzzing import ParserFuzzTests
-from selftests.components.restore.test_journal import ETCD, STARTED
-from selftests.components.restore.test_occupancy import BUILT_IN, daemonset, kube_object, namespaces
-from selftests.components.restore.test_restore import SANDBOXES, config_map
+from selftests.components.restore_drill.test_journal import ETCD, STARTED
+from selftests.components.restore_drill.test_occupancy import (
+    BUILT_IN,
+    daemonset,
+    kube_object,
+    namespaces,
+)
+from selftests.components.restore_drill.test_restore import SANDBOXES, config_map
 from selftests.components.secrets.test_encryption import TEXT, status
 from selftests.components.texts import CPS, items, unit
 from selftests.components.workers.test_drains import CONTROLLERS, budgets

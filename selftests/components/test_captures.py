@@ -4,12 +4,12 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from rke2_acceptance.cluster.queries.kube.pods import parse_pods
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.etcd.etcd import parse_endpoint_health, parse_member_list
 from rke2_acceptance.components.nodes.api import parse_readyz
 from rke2_acceptance.components.nodes.network import parse_ping_statistics
 from rke2_acceptance.components.vip.vip import parse_interface_addresses
-from rke2_acceptance.queries.kube.pods import parse_pods
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.captured import find_captures, load_captures
 from selftests.components.gate_runner import run_gate
 from selftests.components.texts import BASTION, GET_NODES, PING

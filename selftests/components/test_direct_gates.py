@@ -8,13 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.gates import Phase, get_gate
-from rke2_acceptance.inventory.access import Rke2Paths
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.transport import lazy_kubernetes
-from rke2_acceptance.transport.api_client import BastionApiClient
-from rke2_acceptance.transport.gate_reader import GateReader
-from rke2_acceptance.transport.host import ClusterHost
+from rke2_acceptance.cluster.inventory.access import Rke2Paths
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.transport import lazy_kubernetes
+from rke2_acceptance.cluster.transport.api_client import BastionApiClient
+from rke2_acceptance.cluster.transport.gate_reader import GateReader
+from rke2_acceptance.cluster.transport.host import ClusterHost
+from rke2_acceptance.procedures.gates import Phase, get_gate
 from selftests.components.gate_runner import FixtureClient, load_gate_functions, run_gate
 from selftests.components.joined import (
     KUBECONFIG,

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from rke2_acceptance.gates import GATES
+from rke2_acceptance.procedures.gates import GATES
 from selftests.components.gate_runner import load_gate_functions, run_gate
 from selftests.components.texts import SHOW_KEEPALIVED, unit
 from selftests.components.workers.test_workers import build_joined_world

@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.drills.plan import PlanningClient
-from rke2_acceptance.gates import GATES, GateScope, Phase, get_gate
+from rke2_acceptance.procedures.gates import GATES, GateScope, Phase, get_gate
 from rke2_acceptance.session.batch import list_gate_queries, list_gate_requests
 from selftests.components.gate_runner import (
     list_declared_queries,

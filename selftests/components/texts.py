@@ -6,9 +6,9 @@ recognize exactly these strings.
 
 import json
 
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.queries.kube.pods import build_kubectl_pods_requests
-from rke2_acceptance.workstation.installation import SUITE_DIR
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.kube.pods import build_kubectl_pods_requests
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
 
 BASTION = "wetopi-ops01"
 CPS = ("rke-cp01", "rke-cp02", "rke-cp03")

@@ -9,9 +9,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.requests import (
     ApiGet,
     CommandResult,
     ConnectionRejected,
@@ -19,6 +18,7 @@ from rke2_acceptance.queries.requests import (
     HttpResponse,
     NoResponse,
 )
+from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
 from selftests.components.texts import (
     ABSENT,
     ADDRESSES,
@@ -71,8 +71,8 @@ from selftests.components.texts import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import Request, Result
 
 ROOT = Path(__file__).parents[2]
 AT = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)

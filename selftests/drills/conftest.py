@@ -9,9 +9,9 @@ import asyncssh
 import pytest
 
 from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule, build_probes
+from selftests.cluster.transport.conftest import Site, site, wetopi
 from selftests.drills.clock import ALL, PatientClock, Stepped, wait_until
 from selftests.drills.readyz import PORT, VIP, Certificates, ReadyzServer
-from selftests.transport.conftest import Site, site, wetopi
 
 __all__ = ["site", "wetopi"]
 

@@ -15,10 +15,10 @@ import subprocess
 from itertools import count
 from pathlib import Path
 
-from rke2_acceptance.applylog import ledger
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
+from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS
+from rke2_acceptance.records.applylog import ledger
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
 
 _write = Ledger.append
 _steps = count(1)

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from rke2_acceptance.components.restore.seal import SEAL_DIR
+from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
 from rke2_acceptance.lab import inventory
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.preconditions import workstation

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
-from selftests.transport.loop import BACKGROUND
+from selftests.cluster.transport.loop import BACKGROUND
 
 OK = (200, b"ok")
 VIP = "10.72.0.20"

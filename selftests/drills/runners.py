@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import count
 
-from rke2_acceptance.applylog.chain import read_log_lines
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.gates import GATES
-from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
-from rke2_acceptance.report.command import main as applylog
-from rke2_acceptance.report.console import format_status_lines
+from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS
+from rke2_acceptance.procedures.gates import GATES
+from rke2_acceptance.records.applylog.chain import read_log_lines
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report.command import main as applylog
+from rke2_acceptance.records.report.console import format_status_lines
 from selftests.advice import checking
 from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.session.suite import begin, log_lines

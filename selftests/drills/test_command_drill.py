@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.api import CheckFailedError, CommandDrill, DrillContext, InconclusiveError
-from rke2_acceptance.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.requests import CommandResult
 
 
 def build_drill(probe_status, *, first=(), **options):

@@ -2,6 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.units import (
     DrillUnits,
     TransientUnit,
@@ -11,8 +13,6 @@ from rke2_acceptance.drills.units import (
     parse_server_services,
     parse_transient_units,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.drill_world import build_drill_world, node
 from selftests.components.texts import unit
 from selftests.components.world import Reply, wetopi

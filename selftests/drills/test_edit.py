@@ -9,9 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import asdict
 
-from rke2_acceptance.components.argocd.drift_edit import ConfigMapEdit
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.requests import (
     CommandResult,
     HostCommand,
     HttpResponse,
@@ -19,6 +17,8 @@ from rke2_acceptance.queries.requests import (
     KubeGet,
     NoResponse,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.argocd.drift_edit import ConfigMapEdit
 from selftests.components.argocd.test_drift import config_map
 from selftests.components.drill_world import build_drill_context
 from selftests.components.world import AT

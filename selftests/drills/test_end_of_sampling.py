@@ -4,6 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.vip.failover import VipFailover
 from rke2_acceptance.drills.availability.gaps import AllowedGap, check_api_availability
 from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
@@ -12,8 +14,6 @@ from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind,
 from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.plan import PlanningClient
 from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from selftests.components.world import wetopi
 from selftests.drills.clock import wait_until

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from rke2_acceptance.common.workstation.installation import EXAMPLES_DIR
 from rke2_acceptance.lab.child_process import LabProcess
-from rke2_acceptance.workstation.installation import EXAMPLES_DIR
 from selftests.session.suite import log_lines, suite, verdicts
 
 pytestmark = pytest.mark.thorough

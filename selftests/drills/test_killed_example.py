@@ -2,8 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.workstation.installation import SUITE_DIR
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill
 

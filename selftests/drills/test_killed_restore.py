@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from rke2_acceptance.components.restore.seal import SEAL_DIR, build_seal_command
+from rke2_acceptance.components.restore_drill.seal import SEAL_DIR, build_seal_command
 from rke2_acceptance.lab.model.host import LinkState
 from selftests.advice.following import FOLLOW_ALL
 from selftests.drills.killed import SELECTED, drill, lab_and_runners

@@ -6,6 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.availability.gaps import (
     AllowedGap,
     check_api_availability,
@@ -19,8 +21,6 @@ from rke2_acceptance.drills.availability.samples import (
     SampleState,
     SampleTarget,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.limits import Limits
 
 STEP = 0.25
 LETTERS = {

@@ -4,6 +4,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.machine import Machines
+from rke2_acceptance.cluster.queries.query import NotQueried
+from rke2_acceptance.cluster.queries.requests import (
+    ApiGet,
+    ExecResult,
+    HostCommand,
+    HttpResponse,
+    KubeChange,
+    KubeExec,
+    KubeGet,
+    NoResponse,
+)
+from rke2_acceptance.cluster.transport.kube import bastion_kubeconfig
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.control_plane.outage import (
     ControlPlaneOutage,
     build_server_start_step,
@@ -20,21 +34,7 @@ from rke2_acceptance.drills.placeholders import (
 )
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.host.machine import Machines
-from rke2_acceptance.queries.query import NotQueried
-from rke2_acceptance.queries.requests import (
-    ApiGet,
-    ExecResult,
-    HostCommand,
-    HttpResponse,
-    KubeChange,
-    KubeExec,
-    KubeGet,
-    NoResponse,
-)
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
-from rke2_acceptance.transport.kube import bastion_kubeconfig
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.procedures.gates import Phase
 from selftests.components.world import wetopi
 from selftests.drills.plans import Block, blocks, differences
 from selftests.passed import pass_all_before

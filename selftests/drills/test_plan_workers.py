@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.gates import Phase
-from rke2_acceptance.queries.requests import KUBERNETES
+from rke2_acceptance.cluster.queries.requests import KUBERNETES
+from rke2_acceptance.procedures.gates import Phase
 from selftests.drills.plans import blocks, differences
 from selftests.drills.test_plan import is_command
 from selftests.passed import pass_all_before

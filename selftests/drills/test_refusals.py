@@ -7,6 +7,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.access import Login
+from rke2_acceptance.cluster.inventory.cluster import Taint
+from rke2_acceptance.cluster.inventory.drill_targets import list_rebootable_agents
+from rke2_acceptance.cluster.inventory.loader import parse_inventory
+from rke2_acceptance.cluster.queries.host.machine import Machines
 from rke2_acceptance.components.control_plane import health
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.nodes.api import Api, Readyz
@@ -20,11 +25,6 @@ from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.drills.step import Step, StepMode
-from rke2_acceptance.inventory.access import Login
-from rke2_acceptance.inventory.cluster import Taint
-from rke2_acceptance.inventory.drill_targets import list_rebootable_agents
-from rke2_acceptance.inventory.loader import parse_inventory
-from rke2_acceptance.queries.host.machine import Machines
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 
 SERVER, AGENT = "role: server", "role: agent"

@@ -9,14 +9,14 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.availability import sampler, samples
 from rke2_acceptance.drills.availability.gaps import check_sampling_complete
 from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule
 from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
 from selftests.drills.clock import PatientClock, Stepped, wait_until
 
 SCHEDULE = SamplingSchedule(0.25, 1.0)

@@ -2,10 +2,10 @@
 
 import pytest
 
+from rke2_acceptance.cluster.transport.errors import ResponseTimeoutError
 from rke2_acceptance.drills.availability.samples import SampleState, SampleTarget
-from rke2_acceptance.transport.errors import ResponseTimeoutError
+from selftests.cluster.transport.sockets import Relay
 from selftests.drills.conftest import PROHIBITED
-from selftests.transport.sockets import Relay
 
 
 def test_a_cut_link_is_blind_and_no_outage(stage):

@@ -4,13 +4,13 @@ import threading
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.availability.sampler import ApiProbe, Sampler
 from rke2_acceptance.drills.availability.samples import SampleTarget
-from rke2_acceptance.findings.verdicts import InconclusiveError
+from selftests.cluster.transport.sockets import RawServer, saying, silent
 from selftests.drills.clock import wait_until
 from selftests.drills.conftest import NO_ROUTE, REFUSED
 from selftests.drills.readyz import OK
-from selftests.transport.sockets import RawServer, saying, silent
 
 API = (SampleTarget.NEW, SampleTarget.REUSED)
 CONTROL = (SampleTarget.CONTROL,)

@@ -9,14 +9,14 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.access import Rke2Paths
+from rke2_acceptance.cluster.transport.adaptation import replace_paths
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.step import Step, build_step_request
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.drills.unit_command import RUNTIME_DIRECTORY
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.lab.replies import is_meant_for_line
 from rke2_acceptance.lab.scenario import load_scenario
-from rke2_acceptance.transport.adaptation import replace_paths
 from selftests.components.world import wetopi
 from selftests.drills.refusals.harness import FAILURE, TARGET, Hosts
 from selftests.lab.live_world import live_test

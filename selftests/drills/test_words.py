@@ -5,6 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.cluster.queries.assertions import get_error_message
+from rke2_acceptance.cluster.queries.findings import Finding, format_findings
+from rke2_acceptance.cluster.queries.requests import CommandResult
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.control_plane.outage import build_server_start_step
 from rke2_acceptance.components.vip.failover import VipFailover
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
@@ -17,10 +21,6 @@ from rke2_acceptance.drills.plan import PlanningClient
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.drills.step import StepOutcome
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.assertions import get_error_message
-from rke2_acceptance.queries.findings import Finding, format_findings
-from rke2_acceptance.queries.requests import CommandResult
 from rke2_acceptance.session.changes.drills import DrillManager
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from selftests.components.world import AT, wetopi

@@ -4,7 +4,7 @@ import fcntl
 import os
 from pathlib import Path
 
-from rke2_acceptance.findings.verdicts import Verdict
+from rke2_acceptance.common.findings.verdicts import Verdict
 
 GOLDEN_DIR = Path(__file__).parent
 

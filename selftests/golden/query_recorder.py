@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.queries.query import BoundQueryMethod
+from rke2_acceptance.cluster.queries.query import BoundQueryMethod
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
 

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from rke2_acceptance.gates import GATES
-from rke2_acceptance.queries.commands import KUBECTL
+from rke2_acceptance.cluster.queries.commands import KUBECTL
+from rke2_acceptance.procedures.gates import GATES
 from selftests.golden.files import assert_matches_golden, read_golden_lines
 from selftests.golden.query_recorder import read_recorded_queries
 from selftests.scenarios.replay import ROOT, SCENARIOS

@@ -1,7 +1,7 @@
 """Tests that the runbook expands to the tasks and prerequisites in the golden file."""
 
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.procedures.gates import build_graph
 from selftests.golden.files import assert_matches_golden
 from selftests.project.tree import ROOT
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.procedures.gates import GATES, Phase
 from selftests.kept.archives import HERE, extract
 from selftests.passed import pass_all_before, pass_also
 from selftests.project.tree import ROOT
@@ -136,7 +136,7 @@ def test_gate_row_of_the_manual_of_0_1(tmp_path):
 
 @pytest.mark.thorough
 def test_log_of_0_2_is_readable(tmp_path, capsys):
-    from rke2_acceptance.report.command import main  # noqa: PLC0415
+    from rke2_acceptance.records.report.command import main  # noqa: PLC0415
 
     def output_of(command):
         assert main([command, f"--reports={tmp_path}"]) == 0

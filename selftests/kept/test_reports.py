@@ -21,11 +21,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.lab.scenario import load_scenario
-from rke2_acceptance.report.command import main as log_command
+from rke2_acceptance.records.report.command import main as log_command
 from selftests.kept.archives import extract, run_command
-from selftests.monitoring import conftest as monitoring_fixtures
+from selftests.records.monitoring import conftest as monitoring_fixtures
 
 ROLL_LOG = "lab"
 HEALTH_LOG = "lab-load-balancer-f1464c"

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase, get_gate
-from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.lab import scenario
+from rke2_acceptance.procedures.gates import Phase, get_gate
 from selftests.passed import pass_all_before
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, suite

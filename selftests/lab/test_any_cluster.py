@@ -9,8 +9,9 @@ import asyncssh
 import pytest
 import yaml
 
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.workstation.installation import EXAMPLES_DIR
 from rke2_acceptance.lab import build
 from rke2_acceptance.lab.__main__ import main
 from rke2_acceptance.lab.faults.catalog import FAULTS
@@ -20,7 +21,6 @@ from rke2_acceptance.lab.model.layout import build_layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.server import Lab, LabSettings
-from rke2_acceptance.workstation.installation import EXAMPLES_DIR
 from selftests.lab.running_lab import run, start_lab
 from selftests.lab.world import SEED, ask
 

@@ -6,12 +6,8 @@ import re
 
 import pytest
 
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.lab.faults.catalog import FAULTS
-from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.replies import CannedReply
-from rke2_acceptance.lab.server import Lab, LabSettings
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.requests import (
     ExecResult,
     HttpResponse,
     KubeChange,
@@ -19,10 +15,14 @@ from rke2_acceptance.queries.requests import (
     KubeGet,
     NoResponse,
 )
-from rke2_acceptance.transport.kube import api_transport
-from rke2_acceptance.transport.remote_client import RemoteClient
-from rke2_acceptance.transport.ssh.bastion import BastionTransport
-from selftests.transport.loop import BACKGROUND
+from rke2_acceptance.cluster.transport.kube import api_transport
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.lab.faults.catalog import FAULTS
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.replies import CannedReply
+from rke2_acceptance.lab.server import Lab, LabSettings
+from selftests.cluster.transport.loop import BACKGROUND
 
 ETCD = ("kube-system", "etcd-rke-cp01", "etcd")
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.inventory.cluster import Ceph
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.cluster import Ceph
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab import build
 from rke2_acceptance.lab.api import server
 from rke2_acceptance.lab.cluster import cni, networking

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.connectivity import (
     ConnectivityParser,
     build_connectivity_command,
     check_connectivity_passed,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.loader import load_inventory
 from selftests.lab.running_lab import connect_to_lab, run
 from selftests.scenarios.replay import ROOT
 

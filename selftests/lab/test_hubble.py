@@ -4,13 +4,13 @@ import json
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.components.cilium.hubble import (
     PORT_FORWARD_FAILED_STATUS,
     build_hubble_command,
     parse_flows,
     parse_hubble_status,
 )
-from rke2_acceptance.inventory.loader import load_inventory
 from selftests.lab.world import ask, world_at
 from selftests.scenarios.replay import ROOT
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.lab.server import Lab, LabSettings
 

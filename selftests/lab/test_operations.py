@@ -2,14 +2,18 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.host.git import (
+    parse_commit_id,
+    parse_git_boolean,
+    parse_git_status,
+)
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult, parse_port_probes
 from rke2_acceptance.components.cilium.health import parse_agent_health
 from rke2_acceptance.components.cilium.release import parse_helm_releases
 from rke2_acceptance.components.cilium.status import parse_cilium_status
 from rke2_acceptance.components.preconditions.bastion import parse_tool_version
 from rke2_acceptance.lab.components.cilium.cilium import find_agent_pod
 from rke2_acceptance.lab.components.preconditions.checkouts import build_infrastructure_history
-from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
-from rke2_acceptance.queries.host.tcp import TcpResult, parse_port_probes
 from selftests.components import installed
 from selftests.components.installed import FIRST, OPS, build_port_probe_command
 from selftests.lab.world import KUBECTL, ask, world_at

@@ -8,7 +8,7 @@ import pytest
 
 from machines import cgroups, topology, workstation
 from machines import inventory as lab_inventory
-from rke2_acceptance.inventory import loader as inventory_file
+from rke2_acceptance.cluster.inventory import loader as inventory_file
 
 
 @pytest.fixture(autouse=True)

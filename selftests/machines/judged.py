@@ -11,7 +11,7 @@ from pathlib import Path
 
 from machines import tofu
 from machines.tofu_cases import CASES
-from rke2_acceptance.transport import workstation
+from rke2_acceptance.cluster.transport import workstation
 from selftests.components.ceph import real_plans
 
 _MAX_OUTPUT_BYTES = 1 << 24

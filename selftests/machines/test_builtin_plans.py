@@ -3,7 +3,7 @@
 import pytest
 
 from machines import tofu, tofu_builtin
-from rke2_acceptance.inventory import loader as inventory_file
+from rke2_acceptance.cluster.inventory import loader as inventory_file
 from selftests.components.ceph.real_plans import PLANS_DIRECTORY, check_saved_plan, load_recording
 
 

@@ -7,6 +7,10 @@ import pytest
 
 from machines import dirs, encryption_faults, lab, precondition_faults, topology, workstation
 from machines import inventory as lab_inventory
+from rke2_acceptance.cluster.inventory import loader as inventory_file
+from rke2_acceptance.cluster.queries.findings import check_all
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.cluster.transport import workstation as commands
 from rke2_acceptance.components.preconditions import bastion
 from rke2_acceptance.components.preconditions.ansible_hosts import (
     AnsibleHosts,
@@ -23,10 +27,6 @@ from rke2_acceptance.components.preconditions.group_variables import (
     check_network_settings_consistent,
 )
 from rke2_acceptance.components.preconditions.token_file import TokenFiles, check_join_token_file
-from rke2_acceptance.inventory import loader as inventory_file
-from rke2_acceptance.queries.findings import check_all
-from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
-from rke2_acceptance.transport import workstation as commands
 from selftests.components.ceph.real_plans import CommandClient
 
 TOKEN = "5ea1" * 8

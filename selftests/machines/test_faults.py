@@ -18,7 +18,7 @@ from machines.expectations import (
 from machines.fault import Fault
 from machines.faults import FAULTS
 from machines.pki import CertificatePair
-from rke2_acceptance.gates import Phase, list_phase_gates
+from rke2_acceptance.procedures.gates import Phase, list_phase_gates
 
 
 def _fault(calls, *, fails=False):

@@ -17,7 +17,7 @@ import yaml
 
 from first_contact import __main__ as cli
 from first_contact import host
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
 from selftests.project.tree import ROOT
 
 OLD = "v1.35.9+rke2r1"

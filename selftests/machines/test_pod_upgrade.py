@@ -4,7 +4,7 @@ import pytest
 
 from machines.pods.upgrade import require_clean_settings
 from machines.suite import UnexpectedResultError
-from rke2_acceptance.queries.context import WARNINGS
+from rke2_acceptance.cluster.queries.context import WARNINGS
 
 CLEAN = [
     {"gate": f"next.{name}", "verdict": "PASS", "summary": "", "facts": {}}

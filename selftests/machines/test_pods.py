@@ -22,8 +22,8 @@ from machines.guest.real import manifests, registry
 from machines.pods.health import BrokenWorkload
 from machines.pods.images import ImageLayer, ImageStore
 from machines.suite import UnexpectedResultError
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 
 CONFIG = Config("token", None, "10.64.0.0/14", "10.68.0.0/16", "rke-cp01", "10.72.0.21")
 

@@ -12,7 +12,7 @@ from machines import inventory as lab_inventory
 from machines import render, topology
 from machines.dirs import PROJECT_ROOT
 from machines.pki import CertificatePair
-from rke2_acceptance.inventory import loader as inventory_file
+from rke2_acceptance.cluster.inventory import loader as inventory_file
 
 
 @pytest.fixture

@@ -22,15 +22,15 @@ from machines.guest import (
     server,
     supervisor,
 )
+from rke2_acceptance.cluster.queries.log_lines import parse_log_line
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.components.etcd.snapshots import (
     parse_save_output,
     parse_snapshot_list,
 )
 from rke2_acceptance.components.nodes.journal import parse_pod_log
-from rke2_acceptance.components.restore.verification import parse_pod_sandboxes
+from rke2_acceptance.components.restore_drill.verification import parse_pod_sandboxes
 from rke2_acceptance.components.secrets.encryption import parse_encryption_status
-from rke2_acceptance.queries.log_lines import parse_log_line
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from selftests.machines.control_plane import CONFIG, FIRST, create_control_plane_files
 
 _SNAPSHOT = b"a page" + b"\0" * 506

@@ -11,7 +11,8 @@ from machines.guest import (
     __main__ as commands,
 )
 from machines.guest import balancer, bootstrap, etcd, reset
-from rke2_acceptance.components.restore.reset import (
+from rke2_acceptance.cluster.queries.log_lines import parse_log_line
+from rke2_acceptance.components.restore_drill.reset import (
     DB_MOVED_ASIDE,
     DB_RESTORED_WITH_FLAG,
     DB_UNTOUCHED,
@@ -20,7 +21,6 @@ from rke2_acceptance.components.restore.reset import (
     evaluate_reset,
 )
 from rke2_acceptance.drills.units import TransientUnit
-from rke2_acceptance.queries.log_lines import parse_log_line
 from selftests.machines.control_plane import CONFIG, FIRST, create_control_plane_files
 
 _MISSING_HASH = "snapshot missing hash but --skip-hash-check=false"

@@ -11,10 +11,10 @@ from machines.expectations import (
     GATES_AFTER_ROUTING,
     GATES_BEFORE_ROUTING,
 )
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.components.ceph.network.address_conflicts import get_attested_address
 from rke2_acceptance.components.ceph.network.ceph_routing import parse_routing_variables
-from rke2_acceptance.findings.attestations import Attestation
-from rke2_acceptance.inventory.loader import load_inventory
 
 REAL = load_inventory(PROJECT_ROOT / "inventories" / "wetopi.yaml")
 

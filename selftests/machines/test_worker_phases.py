@@ -27,14 +27,14 @@ from machines import inventory as lab_inventory
 from machines.dirs import PROJECT_ROOT
 from machines.errors import LabError
 from machines.pki import CertificatePair
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import GateRecord, LineKind
-from rke2_acceptance.applylog.state.valid_records import get_line_identity
+from rke2_acceptance.cluster.inventory import loader as inventory_file
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.components.pods import system_components
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase, list_phase_gates
-from rke2_acceptance.inventory import loader as inventory_file
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.gates import Phase, list_phase_gates
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import GateRecord, LineKind
+from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.session.order.prerequisites import describe_unsatisfied
 from selftests.machines import unasked
 

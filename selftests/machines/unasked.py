@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Final
 
 from machines.expectations import UNSUPPORTED_D2_GATES, UNSUPPORTED_E_GATES
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import GateRecord, LineKind
-from rke2_acceptance.applylog.state.valid_records import get_line_identity
-from rke2_acceptance.findings.verdicts import Verdict
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import GateRecord, LineKind
+from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
 
 SUMMARY: Final = "not run in the machines lab; recorded so that later gates can run"
 

@@ -3,8 +3,8 @@
 import re
 from collections import defaultdict
 
-from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.procedures.gates import GATES, Phase
 from selftests.project.tree import ROOT
 
 SCENARIOS = ROOT / "lab" / "scenarios"

@@ -2,7 +2,7 @@
 
 import ast
 
-from rke2_acceptance.gates import GATES
+from rke2_acceptance.procedures.gates import GATES
 from selftests.project.tree import ROOT, parsed
 
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.procedures.gates import GATES
 from selftests.project import coverage
 from selftests.project.stop_clauses import CLAUSES
 

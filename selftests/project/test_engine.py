@@ -5,10 +5,12 @@ import re
 
 import pytest
 
-from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.procedures.gates import GATES, Phase
 from selftests.project.tree import ROOT, imports, parsed
 
-ENGINE = ("procedure", "applylog", "report", "drills", "session")
+ENGINE = ("procedures/model", "records/applylog", "records/report", "drills", "session")
+# The sandbox serves the runbook's gates, and is not part of the engine.
+SANDBOX_DIR = ROOT / "rke2_acceptance" / "drills" / "sandbox"
 GATE_ID = "|".join(re.escape(gate.id) for gate in GATES)
 PHASE = "|".join(phase.value for phase in Phase)
 MARKER = "|".join(phase.marker for phase in Phase)
@@ -37,14 +39,16 @@ def find_runbook_names(tree):
 @pytest.mark.parametrize("package", ENGINE)
 def test_the_engine_names_no_phase_and_no_gate(package):
     directory, found = ROOT / "rke2_acceptance" / package, {}
-    for path in directory.rglob("*.py"):
+    for path in set(directory.rglob("*.py")) - set(SANDBOX_DIR.glob("*.py")):
         found[path] = find_runbook_names(parsed(path))
-        found[path] += [name for name in imports(path) if "rke2_acceptance.runbook" in name]
+        found[path] += [
+            name for name in imports(path) if "rke2_acceptance.procedures.runbook" in name
+        ]
     for path in directory.rglob("*.html"):
         found[path] = RUNBOOK_NAME.findall(path.read_text())
     assert found
     assert {path: names for path, names in found.items() if names} == {}, (
-        "ask the procedure instead: see rke2_acceptance/procedure/rules.py"
+        "ask the procedure instead: see rke2_acceptance/procedures/model/rules.py"
     )
 
 
@@ -53,7 +57,7 @@ def test_the_engine_names_no_phase_and_no_gate(package):
     [
         'gate.id == "F6-3"',
         "gate.phase is gates.Phase.ZERO",
-        "from rke2_acceptance.gates import Phase",
+        "from rke2_acceptance.procedures.gates import Phase",
         'print(f"{name}: re-run from phase B.")',
         'options = ["-m", "gate_b"]',
     ],

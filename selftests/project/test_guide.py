@@ -16,18 +16,18 @@ from machines.__main__ import _build_parser as build_machines_parser
 from machines.faults import FAULTS_OF_BOTH_MODES
 from rke2_acceptance.cli import dispatch
 from rke2_acceptance.cli.usage import SUBCOMMANDS
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.components.preconditions.proxmox import require_inaccessible_vms_attested
-from rke2_acceptance.findings.attestations import Attestation
-from rke2_acceptance.gates import GATES, Phase
-from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.lab.arguments import build_parser as build_lab_parser
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
-from rke2_acceptance.report.command import EXIT_NO_LOG
-from rke2_acceptance.report.command import main as applylog
+from rke2_acceptance.procedures.gates import GATES, Phase
+from rke2_acceptance.records.report.command import EXIT_NO_LOG
+from rke2_acceptance.records.report.command import main as applylog
 from rke2_acceptance.session.commands import launcher
+from selftests.operations.restore.harness import RestoreLab
 from selftests.project.commands import PAGES, find_commands, find_commands_in_blocks
 from selftests.project.tree import ROOT
-from selftests.restore.harness import RestoreLab
 from selftests.session.suite import WETOPI, log_lines, suite
 
 GUIDE: Final = ROOT / "docs" / "runbook" / "bringing-up.md"
@@ -95,7 +95,8 @@ def assert_pytest_accepts(arguments, reports):
         extra.add("--plan")
     result = suite(*arguments, *sorted(extra - set(arguments)))
     if discovers:
-        # This refusal comes after the options have been parsed. selftests/discovery does the rest.
+        # This refusal comes after the options have been parsed.
+        # selftests/operations/discovery does the rest.
         assert re.search("--plan (contacts nothing|do different things)", result.text), result.text
     else:
         assert result.status == 0, result.text

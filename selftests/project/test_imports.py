@@ -9,48 +9,56 @@ import pytest
 
 from selftests.project.tree import ROOT, imports, modules
 
-# A layer may import the layers below it, also transitively (docs/development/architecture.md).
+# Each package may import only those after it (docs/development/architecture.md).
+LAYERS = [
+    *("api", "cli", "lab", "session", "operations", "components", "drills", "records"),
+    *("procedures", "cluster", "common", "compat"),
+]
 COMPONENTS = [
     f"components.{name}"
     for name in (
         *("nodes", "pods", "etcd", "backup", "vip", "control_plane", "workers", "preconditions"),
-        *("cilium", "argocd", "secrets", "ceph", "restore"),
+        *("cilium", "argocd", "secrets", "ceph", "restore_drill"),
     )
 ]
+# The finer order. A part may import the parts that are listed for it, also transitively.
 BELOW = {
-    "messages": [],
-    "workstation": ["messages"],
-    "findings": ["workstation"],
-    "inventory": ["findings"],
-    "procedure": ["inventory"],
-    "runbook": ["procedure"],
-    "gates": ["runbook"],
-    "queries": ["inventory"],
-    "rolls": ["queries"],
-    "applylog": ["rolls", "gates"],
-    "report": ["applylog"],
-    "transport": ["queries"],
-    "drills": ["transport", "rolls"],
-    "sandbox": ["drills"],
-    **{upper: [lower] for lower, upper in pairwise(["sandbox", *COMPONENTS])},
-    "health": [COMPONENTS[-1], "applylog"],
-    "monitoring": ["report"],
-    "compat": [],
-    "compat.adapters": ["session"],
-    "discovery": ["health"],
-    "network": ["health"],
-    "backup": [COMPONENTS[-1], "applylog"],
-    "roll_checks": ["health", "backup", "network"],
-    "preflight": ["roll_checks"],
-    "restore.action_file": [],
-    "restore": ["roll_checks", "restore.action_file"],
-    "session": ["restore", "preflight", "discovery", "monitoring", "compat"],
+    "common.messages": [],
+    "common.workstation": ["common.messages"],
+    "common.findings": ["common.workstation"],
+    "cluster.inventory": ["common.findings"],
+    "cluster.queries": ["cluster.inventory"],
+    "cluster.transport": ["cluster.queries"],
+    "procedures.model": ["cluster.inventory"],
+    "procedures.runbook": ["procedures.model"],
+    "procedures.gates": ["procedures.runbook"],
+    "procedures.rolls": ["cluster.queries"],
+    "records.applylog": ["procedures.rolls", "procedures.gates"],
+    "records.report": ["records.applylog"],
+    "records.monitoring": ["records.report"],
+    "drills": ["cluster.transport", "procedures.rolls"],
+    "drills.sandbox": ["drills"],
+    **{upper: [lower] for lower, upper in pairwise(["drills.sandbox", *COMPONENTS])},
+    "operations.health": [COMPONENTS[-1], "records.applylog"],
+    "operations.discovery": ["operations.health"],
+    "operations.network": ["operations.health"],
+    "operations.backup": [COMPONENTS[-1], "records.applylog"],
+    "operations.roll_checks": ["operations.backup", "operations.network"],
+    "operations.preflight": ["operations.roll_checks"],
+    "operations.restore.action_file": [],
+    "operations.restore": ["operations.roll_checks", "operations.restore.action_file"],
+    "session": [
+        *("operations.restore", "operations.preflight", "operations.discovery"),
+        *("records.monitoring", "compat"),
+    ],
+    "lab": ["records.applylog", "operations.restore.action_file"],
     "api": ["session"],
     "cli": ["session", "lab"],
-    "lab": ["applylog", "restore.action_file"],
-    "machines": ["inventory"],
+    "compat": [],
+    "compat.adapters": ["session"],
+    "machines": ["cluster.inventory"],
     "fixtures": ["session", "compat.adapters"],
-    "tests": ["restore", "preflight"],
+    "tests": ["operations.restore", "operations.preflight"],
 }
 DECLARES_GATES = {
     "api",
@@ -90,11 +98,30 @@ def list_project_imports(module):
     return (imports(modules()[module]) & modules().keys()) - {module}
 
 
+def get_layer(module):
+    return module.split(".")[1]
+
+
+def test_the_package_consists_of_the_layers():
+    names = {get_layer(module) for module in modules() if module.startswith("rke2_acceptance.")}
+    assert names == set(LAYERS)
+
+
+def test_a_layer_imports_only_the_layers_below_it():
+    # The adapters restore old names of every layer, and load only when such a name is used.
+    upward_imports = [
+        f"{module} imports {imported}"
+        for module in modules()
+        if module.startswith("rke2_acceptance.") and not within(module, "compat.adapters")
+        for imported in list_project_imports(module)
+        if LAYERS.index(get_layer(imported)) < LAYERS.index(get_layer(module))
+    ]
+    assert not upward_imports
+
+
 def test_every_module_belongs_to_a_part():
-    unassigned = [name for name in modules() if not part_of(name)]
-    assert unassigned == ["rke2_acceptance", "rke2_acceptance.components"], (
-        "add the module to BELOW"
-    )
+    unassigned = {name.removeprefix("rke2_acceptance.") for name in modules() if not part_of(name)}
+    assert unassigned <= {"rke2_acceptance", *LAYERS}, "add the module to BELOW"
 
 
 def test_imports_point_one_way():

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from docs.scripts.transcripts import Settings
-from rke2_acceptance.workstation.examples import TEMPLATES, list_inventories, list_scenarios
+from rke2_acceptance.common.workstation.examples import TEMPLATES, list_inventories, list_scenarios
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment, log_lines
 

@@ -12,20 +12,20 @@ import pytest
 
 from selftests.project.tree import modules, parsed
 
-PACKAGE = "rke2_acceptance.queries.kube"
+PACKAGE = "rke2_acceptance.cluster.queries.kube"
 # The labs are the server side, which builds objects and does not parse them.
 SERVERS = ("rke2_acceptance.lab.", "lab.", "machines.")
 EXCEPTIONS = {
     # crictl's sandboxes have metadata too, but they are objects of the container runtime.
-    "rke2_acceptance.components.restore.verification:PodSandbox",
+    "rke2_acceptance.components.restore_drill.verification:PodSandbox",
     # A plugin's ExecCredential has a version, but the API does not serve it.
-    "rke2_acceptance.transport.kube.exec_plugin:ExecPlugin",
+    "rke2_acceptance.cluster.transport.kube.exec_plugin:ExecPlugin",
     # The example role is a file of this package.
-    "rke2_acceptance.health.permissions:['metadata']",
+    "rke2_acceptance.operations.health.permissions:['metadata']",
     # A card names an object of any kind that a user's own test has read.
     "rke2_acceptance.session.checks.comparisons:['metadata']",
     # The transport joins the pages of any list, and passes their items on unparsed.
-    "rke2_acceptance.transport.kube.api_transport:['metadata']",
+    "rke2_acceptance.cluster.transport.kube.api_transport:['metadata']",
 }
 JSON_BASES = {"JsonModel", "Struct", "TypedDict"}
 # Fields that only Kubernetes' objects have, as attributes and as keys in JSON.

@@ -14,7 +14,7 @@ from docs.scripts import (
     limit_list,
     roll_gate_list,
 )
-from rke2_acceptance.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 from selftests.project.tree import ROOT, read_inventory_page
 
 GENERATORS = [alert_list, api_reference, finding_list, gate_list, limit_list, roll_gate_list]

@@ -7,7 +7,7 @@ import pytest
 from selftests.project.tree import modules, parsed
 
 # These only describe how the JSON output and the state of the webhook spell a finding.
-FILE_FORMATS = {"monitoring:Finding", "monitoring:OpenFinding", "applylog:_RequiredFields"}
+FILE_FORMATS = {"records:Finding", "records:OpenFinding", "records:_RequiredFields"}
 TEXT_FIELDS = {"observed", "message", "summary", "text"}
 CLASSIFYING_FIELDS = {"code", "level", "severity", "urgency"}
 PLACE_FIELDS = {"where", "subject", "location", "node"}
@@ -36,7 +36,7 @@ def test_there_is_no_second_finding_type():
         for module, path in modules().items()
         for name in list_finding_types(parsed(path))
     ]
-    assert sorted(found) == sorted(["queries:Finding", *FILE_FORMATS]), "extend `Finding` instead"
+    assert sorted(found) == sorted(["cluster:Finding", *FILE_FORMATS]), "extend `Finding` instead"
 
 
 @pytest.mark.parametrize(

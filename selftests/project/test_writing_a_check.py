@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.api import Effect, Fix
-from rke2_acceptance.findings.repairs import Precondition
-from rke2_acceptance.health.repair_filter import Situation, filter_repair
+from rke2_acceptance.common.findings.repairs import Precondition
+from rke2_acceptance.operations.health.repair_filter import Situation, filter_repair
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment, suite
 
@@ -141,7 +141,7 @@ def add_built_in_check(root):
         source = (root / name).read_text()
         end = re.search(rf"(?ms)^{table}\b.*?^(?=[)}}])", source).end()
         (root / name).write_text(f"{source[:end]}    {line}\n{source[end:]}")
-    registry = root / "rke2_acceptance/health/registry.py"
+    registry = root / "rke2_acceptance/operations/health/registry.py"
     statement = re.search(r"The registry also needs `(.+?)`", GUIDE)[1]
     registry.write_text(registry.read_text().replace("from rke2", f"{statement}\nfrom rke2", 1))
 
@@ -152,9 +152,9 @@ def test_the_built_in_check_passes_the_selftests_that_list_checks_codes_and_impo
     add_built_in_check(tmp_path)
     files = [
         "selftests/cli/test_finding_catalog.py",
-        "selftests/health/test_unreadable_answers.py",
+        "selftests/operations/health/test_unreadable_answers.py",
         "selftests/project/test_imports.py",
-        "selftests/rolls/node/test_health_between_nodes.py",
+        "selftests/operations/rolls/node/test_health_between_nodes.py",
     ]
     selection = "H99 or every_health_check or test_finding_catalog or test_imports"
     result = subprocess.run(

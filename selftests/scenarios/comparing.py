@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from rke2_acceptance.gates import get_gate
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.procedures.gates import get_gate
 from selftests.golden.files import read_golden_verdicts
 from selftests.scenarios.replay import SCENARIOS, replay
 from selftests.session.suite import log_lines

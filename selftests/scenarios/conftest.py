@@ -6,7 +6,7 @@ import shutil
 
 import pytest
 
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.procedures.gates import Phase
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.comparing import shorten_limits
 from selftests.scenarios.replay import replay

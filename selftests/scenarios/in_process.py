@@ -6,17 +6,17 @@ verdicts. So of the scenarios that have the same verdicts, only the first needs 
 
 import json
 
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.lab.server import LabSettings
-from rke2_acceptance.transport.remote_client import RemoteClient
-from rke2_acceptance.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.procedures.gates import GATES
 from selftests.components.gate_runner import run_gate
 from selftests.golden.files import assert_golden_verdicts, read_golden_verdicts
-from selftests.health.harness import serve_lab
+from selftests.operations.health.harness import serve_lab
 from selftests.scenarios.comparing import expected, get_scenario_name
 
 # What the log of a whole run says about the earlier phases.

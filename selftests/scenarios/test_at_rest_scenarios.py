@@ -2,8 +2,8 @@
 
 import pytest
 
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.procedures.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, steps
 from selftests.scenarios.replay import SCENARIOS, replay

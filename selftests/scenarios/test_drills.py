@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.procedures.gates import Phase
 from selftests.scenarios.comparing import compare, parametrize_scenarios, replay_and_compare
 from selftests.scenarios.conftest import SHORT
 from selftests.scenarios.replay import SCENARIOS, replay

@@ -8,8 +8,8 @@ import re
 
 import pytest
 
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.procedures.gates import Phase
 from selftests.scenarios.replay import SCENARIOS, replay
 
 FILES = sorted((SCENARIOS / "encryption").glob("*.yaml"))

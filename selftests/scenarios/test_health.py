@@ -1,11 +1,11 @@
-"""Whole runs of `-m health`. The single checks are tested in `selftests/health/`."""
+"""Whole runs of `-m health`. The single checks are tested in `selftests/operations/health/`."""
 
 import re
 
 import pytest
 
-from rke2_acceptance.inventory.health_checks import CHECKS
-from selftests.health.harness import fault
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from selftests.operations.health.harness import fault
 from selftests.session.suite import log_lines
 from selftests.session.test_what_counts import run
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.gates import GATES, get_gate
+from rke2_acceptance.procedures.gates import GATES, get_gate
+from rke2_acceptance.records.applylog.ledger import Ledger
 from selftests.components.texts import addresses, conf, unit
 from selftests.passed import RUN, pass_all_before, write
 from selftests.scenarios.replay import replay

@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.lab.scenario import load_scenario
-from selftests.network.harness import run_network
+from selftests.operations.network.harness import run_network
 from selftests.scenarios.replay import SCENARIOS
 
 NODE = "rke-platform02"

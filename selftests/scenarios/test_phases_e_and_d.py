@@ -2,11 +2,11 @@
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.gates import Phase, list_phase_gates, select_procedure
 from rke2_acceptance.lab.scenario import load_scenario
-from rke2_acceptance.runbook.tables import phase_d, phase_d2
+from rke2_acceptance.procedures.gates import Phase, list_phase_gates, select_procedure
+from rke2_acceptance.procedures.runbook.tables import phase_d, phase_d2
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
 from selftests.passed import NODES, pass_also
 from selftests.scenarios.comparing import (
     cases,

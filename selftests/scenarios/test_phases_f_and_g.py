@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
-from rke2_acceptance.runbook.tables import phase_f
+from rke2_acceptance.procedures.gates import Phase, list_phase_gates
+from rke2_acceptance.procedures.runbook.tables import phase_f
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import (
     expected_with_prerequisites,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.procedures.gates import Phase, list_phase_gates
 from selftests.scenarios.comparing import cases, compare, expected
 from selftests.scenarios.replay import SCENARIOS, replay
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.procedures.gates import GATES, Phase
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected, split_by_need_for_a_run
 from selftests.scenarios.in_process import replay_in_process

@@ -5,10 +5,10 @@ import re
 import pytest
 
 from rke2_acceptance.cli.usage import SUBCOMMANDS
-from rke2_acceptance.gates import Phase
-from rke2_acceptance.procedure.run_kinds import RUN_KINDS
-from selftests.monitoring.conftest import hook as webhook_fixture
+from rke2_acceptance.procedures.gates import Phase
+from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS
 from selftests.passed import pass_all_before
+from selftests.records.monitoring.conftest import hook as webhook_fixture
 from selftests.secrets.inputs import write_inputs
 from selftests.secrets.planting import PLAIN, TIMEOUT_SECONDS, Planted
 from selftests.secrets.runs import SEQUENCES

@@ -7,10 +7,13 @@ import shlex
 import pytest
 
 from rke2_acceptance.cli.usage import SUBCOMMANDS
-from rke2_acceptance.inventory.loader import InventoryError, parse_inventory
+from rke2_acceptance.cluster.inventory.loader import InventoryError, parse_inventory
+from rke2_acceptance.common.workstation.secret_files import (
+    SECRET_FILE_OPTIONS,
+    check_secret_file_option,
+)
 from rke2_acceptance.session.arguments.options import ALL_OPTIONS
-from rke2_acceptance.workstation.secret_files import SECRET_FILE_OPTIONS, check_secret_file_option
-from selftests.inventory.conftest import MINIMAL
+from selftests.cluster.inventory.conftest import MINIMAL
 from selftests.session.suite import begin
 
 PIECE = "Hn4tRb82"

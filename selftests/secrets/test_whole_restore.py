@@ -4,8 +4,8 @@ from contextlib import closing
 
 import pytest
 
-from rke2_acceptance.restore.scripts import STATE_DIR
-from selftests.restore.harness import CONFIG, SECOND, RestoreLab
+from rke2_acceptance.operations.restore.scripts import STATE_DIR
+from selftests.operations.restore.harness import CONFIG, SECOND, RestoreLab
 
 OTHER_TOKEN = "Vq7mXw2LpZ9rTk4HbN6s"
 

@@ -9,13 +9,13 @@ from dataclasses import replace
 
 import yaml
 
-from rke2_acceptance.applylog.state.log_state import LogReader
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.lab.cluster.manager import ClusterManager
 from rke2_acceptance.lab.components.rolls.registry import CONTROL_LINES
 from rke2_acceptance.lab.model.layout import CILIUM_VERSION
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.server import Lab, LabSettings
+from rke2_acceptance.records.applylog.state.log_state import LogReader
 from selftests.project.tree import ROOT
 from selftests.session.suite import begin
 

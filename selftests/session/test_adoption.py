@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase, get_gate
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import Phase, get_gate
+from rke2_acceptance.records.applylog.ledger import Ledger
 from selftests.advice.commands import NextStep, commands_in
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT

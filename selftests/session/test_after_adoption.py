@@ -4,16 +4,16 @@ import shutil
 
 import pytest
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.restore import RESTORE_ID
-from rke2_acceptance.applylog.state.done_progress import compute_done_progress
-from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.components.nodes.pins import format_pin_line
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase
-from rke2_acceptance.report import advice, command
-from selftests.applylog.log_builder import LogBuilder
+from rke2_acceptance.procedures.gates import Phase
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.restore import RESTORE_ID
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.report import advice, command
 from selftests.passed import pass_all_before
+from selftests.records.applylog.log_builder import LogBuilder
 from selftests.session.suite import WETOPI, verdicts
 from selftests.session.test_what_counts import record_failure, run
 

@@ -4,11 +4,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.findings.verdicts import Verdict
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.session.order import attesting
-from selftests.applylog.log_builder import IDENTITY, LogBuilder
+from selftests.records.applylog.log_builder import IDENTITY, LogBuilder
 from selftests.session.suite import log_lines, suite, verdicts
 
 ATTESTATION = "2026-08-29, card t_a88bb36b in the operations log"

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.gates import get_gate
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.session.arguments import parsing
 from rke2_acceptance.session.order import attesting
 from selftests.components.world import wetopi

@@ -2,14 +2,14 @@
 
 import pytest
 
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.report import advice
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.gates import build_graph
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.report import advice
 from rke2_acceptance.session.order.admission import suggest_unblocking_options
 from rke2_acceptance.session.order.prerequisites import describe_unsatisfied
 from rke2_acceptance.session.run import Run

@@ -6,10 +6,10 @@ from itertools import chain
 
 import pytest
 
+from rke2_acceptance.cluster.queries.query import QueryMethod
+from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse, is_short_lived
 from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.gates import GATES
-from rke2_acceptance.queries.query import QueryMethod
-from rke2_acceptance.queries.requests import HostCommand, NoResponse, is_short_lived
+from rke2_acceptance.procedures.gates import GATES
 from rke2_acceptance.session.batch import (
     list_gate_queries,
     list_gate_requests,

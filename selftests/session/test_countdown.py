@@ -6,8 +6,8 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.child_process import LabProcess
+from rke2_acceptance.procedures.gates import Phase
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite, verdicts

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase, get_gate
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import Phase, get_gate
 from rke2_acceptance.session.order.admission import require_no_earlier_failure
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, SkippedError
 from selftests.passed import pass_all_before

@@ -4,15 +4,15 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase, get_gate
-from rke2_acceptance.queries.milestones import LOCKING
-from selftests.applylog.log_builder import OTHER_IDENTITY, LogBuilder, build_record
-from selftests.applylog.test_gate_status import get_status
+from rke2_acceptance.cluster.queries.milestones import LOCKING
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import Phase, get_gate
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from selftests.passed import RUN, identity, pass_all_before, write
+from selftests.records.applylog.log_builder import OTHER_IDENTITY, LogBuilder, build_record
+from selftests.records.applylog.test_gate_status import get_status
 from selftests.session.suite import log_lines, verdicts
 from selftests.session.test_runs import lab
 from selftests.session.test_what_counts import record_failure, status

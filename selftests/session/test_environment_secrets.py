@@ -2,8 +2,8 @@
 
 import pytest
 
-from rke2_acceptance.applylog.redaction import environment_secrets
-from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor
+from rke2_acceptance.records.applylog.redaction import environment_secrets
+from rke2_acceptance.records.applylog.redaction.redact import REDACTED_MARKER, Redactor
 from rke2_acceptance.session.output.live import LiveLine
 
 SECRET = "Pl4nt0123456789abcdef"
@@ -29,7 +29,7 @@ def test_variables_named_like_a_secret_are_detected(name):
 @pytest.mark.parametrize("value", ["Zq81xw7k", "/Zq81xw7k+AbCdEf/0123456789"])
 def test_a_short_secret_and_one_that_starts_with_a_slash_are_redacted(value, monkeypatch):
     redactor = Redactor()
-    monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.REDACTOR", redactor)
+    monkeypatch.setattr("rke2_acceptance.records.applylog.redaction.redact.REDACTOR", redactor)
     environment_secrets.register_environment_secrets({"DB_PASSWORD": value})
     assert redactor.redact_text(f"sent {value} twice") == f"sent {REDACTED_MARKER} twice"
 
@@ -48,7 +48,9 @@ def test_paths_and_ordinary_variables_are_not_treated_as_secrets(tmp_path):
 def test_the_live_line_redacts_secrets(monkeypatch, capfd):
     redactor = Redactor()
     redactor.add_secret(SECRET)
-    monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.redact", redactor.redact_text)
+    monkeypatch.setattr(
+        "rke2_acceptance.records.applylog.redaction.redact.redact", redactor.redact_text
+    )
     live = LiveLine()
     live._fd, live.is_tty = 2, True
     live.show_progress(f"doing it with {SECRET}")

@@ -1,9 +1,9 @@
 """Tests of a gate's history, which shows in which order it passed and failed."""
 
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY, PASSED_AT_KEY
-from rke2_acceptance.findings.verdicts import Verdict
 from rke2_acceptance.session.order.earlier_runs import list_gate_history
-from selftests.applylog.log_builder import AT, IDENTITY, LogBuilder
+from selftests.records.applylog.log_builder import AT, IDENTITY, LogBuilder
 
 OTHER = "cd" * 32
 

@@ -6,9 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from rke2_acceptance.gates import get_gate
-from rke2_acceptance.inventory.access import Rke2Paths
-from rke2_acceptance.procedure.procedure import Task
+from rke2_acceptance.cluster.inventory.access import Rke2Paths
+from rke2_acceptance.procedures.gates import get_gate
+from rke2_acceptance.procedures.model.procedure import Task
 from rke2_acceptance.session import gate_reads
 from selftests.components.joined import build_joined_world
 

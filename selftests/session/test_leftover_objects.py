@@ -4,13 +4,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from rke2_acceptance.applylog.record import EMPTY_HEAD, LineKind, LogLine
+from rke2_acceptance.cluster.inventory.cluster import Label
+from rke2_acceptance.cluster.queries.kube.namespaces import Namespace
+from rke2_acceptance.cluster.queries.ownership import MANAGED_BY_LABEL, RUN_LABEL_KEY
 from rke2_acceptance.components.ceph.csi.volumes import CLAIM_STEP
 from rke2_acceptance.components.secrets.cleanup_stop import CLEANUP_STOP_STEP
-from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries.kube.namespaces import Namespace
-from rke2_acceptance.queries.ownership import MANAGED_BY_LABEL, RUN_LABEL_KEY
-from rke2_acceptance.sandbox.removal import ADOPT_STEP_TITLE
+from rke2_acceptance.drills.sandbox.removal import ADOPT_STEP_TITLE
+from rke2_acceptance.records.applylog.record import EMPTY_HEAD, LineKind, LogLine
 from rke2_acceptance.session.changes.exposed_credentials import list_cleanup_stop_events
 from rke2_acceptance.session.changes.temporary_objects import describe_removed_objects
 from rke2_acceptance.session.leftovers.objects import (

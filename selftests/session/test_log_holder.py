@@ -8,14 +8,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.applylog import holder
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.gates import Phase, get_gate
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.procedures.gates import Phase, get_gate
+from rke2_acceptance.records.applylog import holder
+from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.session.log_holder import LogHolder
-from selftests.applylog.log_builder import IDENTITY, OTHER_IDENTITY
 from selftests.passed import write
+from selftests.records.applylog.log_builder import IDENTITY, OTHER_IDENTITY
 from selftests.session.suite import WETOPI
 
 

@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.gates import get_gate
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.procedures.gates import get_gate
+from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.outcomes import (
     GateAttempt,
@@ -156,7 +156,7 @@ def test_a_bug_in_the_suite_is_reported_with_its_location():
     except KeyError as error:
         message = format_error(error)
     assert "a bug in this suite" in message
-    assert "rke2_acceptance/gates/__init__.py:" in message
+    assert "rke2_acceptance/procedures/gates/__init__.py:" in message
     assert "KeyError" in message
 
 

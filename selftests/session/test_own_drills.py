@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.procedures.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite, verdicts
 

@@ -5,22 +5,25 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.done_progress import CriterionState, compute_done_progress
-from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.cli import catalog
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import GATES, Phase, build_graph, select_procedure
-from rke2_acceptance.inventory.health_checks import CHECKS
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.procedure.procedure import ALL_PARTS
-from rke2_acceptance.report.console import format_done_lines, format_status_lines
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import GATES, Phase, build_graph, select_procedure
+from rke2_acceptance.procedures.model.procedure import ALL_PARTS
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.done_progress import (
+    CriterionState,
+    compute_done_progress,
+)
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
 from rke2_acceptance.session.order.selection import report_left_out_failures
 from rke2_acceptance.session.run_state import RunState
-from selftests.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
 from selftests.project.tree import ROOT
+from selftests.records.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
 from selftests.session.suite import log_lines, suite
 
 EXAMPLES = ROOT / "inventories" / "examples"

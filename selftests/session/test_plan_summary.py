@@ -2,9 +2,9 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.drills.plan import PlannedRequests
-from rke2_acceptance.gates import get_gate
-from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.session.commands.dry_run import PlanSection
 from rke2_acceptance.session.commands.plan_summary import format_summary
 from selftests.drills.refusals.harness import runbook_cluster

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance import gates
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.session.order.prerequisites import (
     describe_skipped_phases,
     describe_unsatisfied,

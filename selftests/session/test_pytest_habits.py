@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.procedures.gates import Phase
 from rke2_acceptance.session.order import reruns
 from rke2_acceptance.session.report_names import name_selection
 from rke2_acceptance.session.state import SUITE_ACTIVE

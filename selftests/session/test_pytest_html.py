@@ -8,10 +8,10 @@ import stat
 import pytest
 
 from bench.browser import start_browser
-from rke2_acceptance.applylog import anchors
-from rke2_acceptance.gates import Phase, get_gate
+from rke2_acceptance.procedures.gates import Phase, get_gate
+from rke2_acceptance.records.applylog import anchors
 from selftests.passed import pass_all_before, pass_also
-from selftests.report.page_checks import list_dead_links, list_visible_markup
+from selftests.records.report.page_checks import list_dead_links, list_visible_markup
 from selftests.session.suite import log_lines, suite
 from selftests.session.test_report import HOSTILE_SCENARIO, read_report, run_with_plugin
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase, get_gate, list_phase_gates, select_procedure
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import Phase, get_gate, list_phase_gates, select_procedure
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from selftests.advice.commands import status
 from selftests.passed import NODES, RUN, pass_all_before, write
 from selftests.session.suite import log_lines, verdicts

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.applylog import anchors
-from rke2_acceptance.gates import Phase
-from rke2_acceptance.report.pages.sections import encode_svg_data_url
+from rke2_acceptance.procedures.gates import Phase
+from rke2_acceptance.records.applylog import anchors
+from rke2_acceptance.records.report.pages.sections import encode_svg_data_url
 from rke2_acceptance.session.output.reporting import truncate_explanation
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite

@@ -216,7 +216,7 @@ def test_planted_secrets_appear_nowhere(reports, run_with_hook):
 
 def test_a_signal_during_startup_still_logs_the_end_of_the_run(tmp_path, with_plugin):
     source = PLUGIN_IMPORTS + (
-        "from rke2_acceptance.applylog.ledger import Ledger\n"
+        "from rke2_acceptance.records.applylog.ledger import Ledger\n"
         "append = Ledger.append\n"
         "def signalled(self, kind, /, **fields):\n"
         "    line = append(self, kind, **fields)\n"

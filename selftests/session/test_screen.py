@@ -5,14 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.components.restore.seal import SEAL_DIR
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import GATES, Phase
-from rke2_acceptance.inventory.health_checks import CHECKS
-from rke2_acceptance.report.command import main
-from rke2_acceptance.report.findings import summarize_findings
-from rke2_acceptance.report.layout import wrap_text
-from rke2_acceptance.report.run_summary import format_api_outage
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.components.restore_drill.seal import SEAL_DIR
+from rke2_acceptance.procedures.gates import GATES, Phase
+from rke2_acceptance.records.report.command import main
+from rke2_acceptance.records.report.findings import summarize_findings
+from rke2_acceptance.records.report.layout import wrap_text
+from rke2_acceptance.records.report.run_summary import format_api_outage
 from rke2_acceptance.session.output.screen import RowBuffer
 from selftests.passed import pass_all_before
 from selftests.session.suite import suite

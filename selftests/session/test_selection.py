@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from rke2_acceptance.gates import GATES
+from rke2_acceptance.procedures.gates import GATES
 from selftests.session.suite import WETOPI, suite
 
 pytestmark = pytest.mark.thorough

@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from rke2_acceptance.applylog.ledger import Ledger
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Phase, get_gate
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import Phase, get_gate
+from rke2_acceptance.records.applylog.ledger import Ledger
 from selftests.passed import CONTROL_PLANES, RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts

@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from rke2_acceptance.applylog.state.done_progress import compute_done_progress
-from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.lab.components.rolls.history import History
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from selftests.session.operator_site import Site
 
 TARGET = "v1.36.4+rke2r1"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.backup.check import BackupRequest, require_restorable_backup
+from rke2_acceptance.operations.backup.check import BackupRequest, require_restorable_backup
 
 if TYPE_CHECKING:
     from rke2_acceptance.api import Context

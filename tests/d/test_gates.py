@@ -13,8 +13,8 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.cluster.queries.polling import node_ready_policy
 from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
-from rke2_acceptance.queries.polling import node_ready_policy
 
 from ..helpers import (
     assert_after_join,
@@ -38,10 +38,10 @@ if TYPE_CHECKING:
     from testinfra.host import Host
 
     from rke2_acceptance.api import Cluster, Node, Wait
+    from rke2_acceptance.cluster.queries.host.units import Units
+    from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
     from rke2_acceptance.components.nodes.rke2 import Rke2
-    from rke2_acceptance.queries.host.units import Units
-    from rke2_acceptance.queries.kube.nodes import Nodes
 
     Record = Callable[[str, object], None]
 

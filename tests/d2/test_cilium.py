@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
+from rke2_acceptance.cluster.queries.polling import cilium_start_policy
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium import connectivity
 from rke2_acceptance.components.cilium import hubble as hubble_checks
 from rke2_acceptance.components.cilium.connectivity import run_connectivity_test
@@ -14,8 +16,6 @@ from rke2_acceptance.components.cilium.status import (
     summarize_cilium_status,
 )
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.polling import cilium_start_policy
 
 from ..helpers import join_words
 from ..sentences import describe_cilium_status
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.api import Cluster, Findings, Sandbox, Wait
+    from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+    from rke2_acceptance.cluster.queries.requests import StreamCommand
     from rke2_acceptance.components.cilium.hubble import Hubble
     from rke2_acceptance.components.cilium.status import CiliumStatus
-    from rke2_acceptance.queries.kube.nodes import Nodes
-    from rke2_acceptance.queries.requests import StreamCommand
 
     Record = Callable[[str, object], None]
 

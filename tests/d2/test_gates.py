@@ -16,6 +16,8 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.cluster.queries.polling import after_restart_policy, node_ready_policy
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.endpoints import check_ciliumnodes, summarize_pod_cidrs
 from rke2_acceptance.components.nodes.readiness import (
     StableReadinessCheck,
@@ -26,8 +28,6 @@ from rke2_acceptance.components.nodes.units import (
     check_all_units_running,
     check_units_stay_up,
 )
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.polling import after_restart_policy, node_ready_policy
 
 from ..helpers import (
     assert_after_restart,
@@ -45,11 +45,11 @@ if TYPE_CHECKING:
     from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Findings, Wait
+    from rke2_acceptance.cluster.queries.host.units import Units
+    from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.components.cilium.endpoints import CiliumNodes
     from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
     from rke2_acceptance.components.pods.rollouts import Rollouts
-    from rke2_acceptance.queries.host.units import Units
-    from rke2_acceptance.queries.kube.nodes import Nodes
 
     Record = Callable[[str, object], None]
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.components.cilium.network_policy import NetworkPolicyScenario
 from rke2_acceptance.components.pods.dns import (
     KUBERNETES_SERVICE_SHORT,
@@ -12,9 +14,10 @@ from rke2_acceptance.components.pods.dns import (
     get_kubernetes_service_name,
     summarize_dns_lookup,
 )
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.results import value_or_unknown
-from rke2_acceptance.sandbox.sandbox import check_pods_on_platform_workers, describe_pod_placements
+from rke2_acceptance.drills.sandbox.sandbox import (
+    check_pods_on_platform_workers,
+    describe_pod_placements,
+)
 
 from ..helpers import join_words
 

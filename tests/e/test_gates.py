@@ -17,6 +17,8 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.cluster.queries.polling import cilium_start_policy
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
 from rke2_acceptance.components.cilium.endpoints import (
     check_pods_have_endpoints,
@@ -41,8 +43,6 @@ from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
     check_one_ready_pod_per_node,
 )
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.polling import cilium_start_policy
 
 from ..helpers import (
     SHOW_CILIUM_LOGS,
@@ -64,6 +64,11 @@ if TYPE_CHECKING:
     from testinfra.host import Host
 
     from rke2_acceptance.api import Cluster, Findings, Wait
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList, Nodes
+    from rke2_acceptance.cluster.queries.kube.pods import Pods
+    from rke2_acceptance.cluster.queries.kube.workloads import DaemonSets
+    from rke2_acceptance.common.findings.attestations import Attestation
+    from rke2_acceptance.common.findings.verdicts import Verdict
     from rke2_acceptance.components.cilium.endpoints import CiliumEndpoints
     from rke2_acceptance.components.cilium.lan import CiliumLan
     from rke2_acceptance.components.cilium.release import CiliumRelease
@@ -71,11 +76,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.preconditions.bastion import (
         Provisioning,
     )
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.findings.verdicts import Verdict
-    from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
-    from rke2_acceptance.queries.kube.pods import Pods
-    from rke2_acceptance.queries.kube.workloads import DaemonSets
 
     Record = Callable[[str, object], None]
 

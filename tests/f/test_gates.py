@@ -6,6 +6,8 @@ import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
+from rke2_acceptance.cluster.queries.results import value_or_unknown
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.ceph.network.address_conflicts import (
     ArpProbes,
@@ -43,8 +45,6 @@ from rke2_acceptance.components.ceph.new_nic import (
     summarize_tofu_plan,
 )
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.results import value_or_unknown
 
 from ..helpers import join_words
 
@@ -53,11 +53,11 @@ if TYPE_CHECKING:
     from ipaddress import IPv4Address
 
     from rke2_acceptance.api import Cluster, Findings
+    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.ceph.network.nftables import Rulesets
     from rke2_acceptance.components.ceph.network.routes import Interface, Routes
     from rke2_acceptance.components.ceph.tofu_plan import TofuPlans
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
-    from rke2_acceptance.findings.attestations import Attestation
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]

@@ -17,6 +17,7 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.components.ceph.csi.settings import (
     check_csi_config_complete,
     check_csi_monitors_match,
@@ -35,7 +36,6 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
     wait_for_encryption_status,
 )
-from rke2_acceptance.findings.attestations import Attestation
 
 from ..helpers import (
     assert_after_csi_starts,
@@ -53,13 +53,13 @@ if TYPE_CHECKING:
     from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Wait
+    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.ceph.csi.settings import CephSettings
     from rke2_acceptance.components.pods.rollouts import Rollouts
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
-    from rke2_acceptance.findings.attestations import Attestation
 
     Record = Callable[[str, object], None]
     History = Callable[[], Sequence[Mapping[str, object]]]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
-from rke2_acceptance.messages.text import format_count
 
 if TYPE_CHECKING:
     from collections.abc import Callable

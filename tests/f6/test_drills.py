@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, run_drill
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
-from rke2_acceptance.components.restore.reset import clean_up_after_restore
-from rke2_acceptance.components.restore.restore import RestoreDrill
-from rke2_acceptance.components.restore.snapshot import (
+from rke2_acceptance.components.restore_drill.reset import clean_up_after_restore
+from rke2_acceptance.components.restore_drill.restore import RestoreDrill
+from rke2_acceptance.components.restore_drill.snapshot import (
     reverify_copies_if_stale,
     reverify_quorum_if_stale,
     take_snapshot,
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.api import AvailabilityMonitor, Cluster, DrillContext
-    from rke2_acceptance.components.restore.snapshot import Copier, RestoreState, Snapshot
+    from rke2_acceptance.components.restore_drill.snapshot import Copier, RestoreState, Snapshot
 
     Record = Callable[[str, object], None]
 

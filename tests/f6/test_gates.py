@@ -9,8 +9,8 @@ from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voter_on_every_server,
     merge_alarm_findings,
 )
-from rke2_acceptance.components.restore.journal import check_journal_becomes_clean
-from rke2_acceptance.components.restore.snapshot import verify_quorum
+from rke2_acceptance.components.restore_drill.journal import check_journal_becomes_clean
+from rke2_acceptance.components.restore_drill.snapshot import verify_quorum
 
 from ..helpers import join_words
 from ..sentences import describe_voters
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.nodes.journal import Journals
-    from rke2_acceptance.components.restore.snapshot import RestoreBaseline, RestoreState
+    from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline, RestoreState
 
     Record = Callable[[str, object], None]
 

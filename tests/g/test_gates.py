@@ -16,6 +16,8 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.cluster.queries.results import value_or_unknown
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
@@ -46,8 +48,6 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
     wait_for_encryption_status,
 )
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.results import value_or_unknown
 
 from ..helpers import client, describe_ready_pods, record_pod_states
 from ..sentences import describe_encryption
@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Wait
+    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.argocd.argocd import ArgoCd
     from rke2_acceptance.components.argocd.cli import ArgoCdCli
     from rke2_acceptance.components.argocd.manifest import ArgoCdManifest
@@ -66,7 +67,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
-    from rke2_acceptance.findings.attestations import Attestation
 
     Record = Callable[[str, object], None]
     History = Callable[..., Sequence[Mapping[str, object]]]

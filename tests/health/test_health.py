@@ -1,6 +1,7 @@
 """Read-only health checks that can run at any time: `pytest -m health` (docs/health.md).
 
-`rke2_acceptance/health/registry.py` lists the functions of each check, because rolls call them too.
+`rke2_acceptance/operations/health/registry.py` lists the functions of each check, because rolls
+call them too.
 """
 
 from __future__ import annotations
@@ -8,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check
-from rke2_acceptance.health.registry import require_health_check
+from rke2_acceptance.operations.health.registry import require_health_check
 
 if TYPE_CHECKING:
     from rke2_acceptance.api import HealthContext

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.network.verdict import require_working_network
+from rke2_acceptance.operations.network.verdict import require_working_network
 
 if TYPE_CHECKING:
     from rke2_acceptance.api import Context, Sandbox

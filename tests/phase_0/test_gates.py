@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.preconditions.ansible_hosts import check_ansible_inventory
 from rke2_acceptance.components.preconditions.checkouts import (
     check_infrastructure_checkout,
@@ -30,7 +31,6 @@ from rke2_acceptance.components.secrets.encryption import (
     get_encryption_defer_reason,
     wait_for_encryption_status,
 )
-from rke2_acceptance.messages.text import format_count
 
 from ..helpers import join_words
 
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
     from rke2_acceptance.api import Cluster, Wait
+    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.preconditions.ansible_hosts import AnsibleHosts
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.preconditions.workstation import Workstation
     from rke2_acceptance.components.secrets.at_rest import ProbeSecret
     from rke2_acceptance.components.secrets.encryption import Encryption
-    from rke2_acceptance.findings.attestations import Attestation
 
     Record = Callable[[str, object], None]
     Defer = Callable[[str], NoReturn]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
+from rke2_acceptance.cluster.queries.findings import wait_for
 from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voters_where_applied,
     merge_alarm_findings,
@@ -24,7 +25,6 @@ from rke2_acceptance.components.vip.vip import (
     check_vip_stable,
     format_vip_locations,
 )
-from rke2_acceptance.queries.findings import wait_for
 
 from ..helpers import (
     assert_after_election,
@@ -42,12 +42,12 @@ if TYPE_CHECKING:
     from testinfra.host import Host
 
     from rke2_acceptance.api import Cluster, Findings, Wait
+    from rke2_acceptance.cluster.queries.host.units import Units
+    from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.nodes.network import Network
     from rke2_acceptance.components.vip.keepalived import Keepalived
-    from rke2_acceptance.queries.host.units import Units
-    from rke2_acceptance.queries.kube.nodes import Nodes
 
     Record = Callable[[str, object], None]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings, soft_assertions
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voter_on_every_server,
     merge_alarm_findings,
@@ -22,8 +23,7 @@ from rke2_acceptance.components.pods.placement import (
     list_finished_pods_on_servers,
     require_servers_registered,
 )
-from rke2_acceptance.health.rolls import explain_etcd_versions
-from rke2_acceptance.messages.text import format_count
+from rke2_acceptance.operations.health.rolls import explain_etcd_versions
 
 from ..helpers import (
     assert_after_election,
@@ -45,15 +45,15 @@ if TYPE_CHECKING:
     from testinfra.host import Host
 
     from rke2_acceptance.api import Cluster, Node, Wait
+    from rke2_acceptance.cluster.queries.host.units import Units
+    from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+    from rke2_acceptance.cluster.queries.kube.pods import Pods
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.etcd.status import EtcdStatus
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.vip.vip import (
         Vip,
     )
-    from rke2_acceptance.queries.host.units import Units
-    from rke2_acceptance.queries.kube.nodes import Nodes
-    from rke2_acceptance.queries.kube.pods import Pods
 
     Record = Callable[[str, object], None]
 

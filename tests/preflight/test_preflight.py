@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.preflight.check import require_ready_to_start
+from rke2_acceptance.operations.preflight.check import require_ready_to_start
 
 if TYPE_CHECKING:
     from rke2_acceptance.api import Context
-    from rke2_acceptance.preflight.machines import PreflightRequest
+    from rke2_acceptance.operations.preflight.machines import PreflightRequest
 
 
 @pytest.mark.preflight

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.messages.text import count_and_name
-from rke2_acceptance.restore import after, sentences, steps
+from rke2_acceptance.common.messages.text import count_and_name
+from rke2_acceptance.operations.restore import after, sentences, steps
 from rke2_acceptance.session.restore.procedure import STEPS
 
 if TYPE_CHECKING:
-    from rke2_acceptance.restore.context import RestoreContext
+    from rke2_acceptance.operations.restore.context import RestoreContext
 
 pytestmark = pytest.mark.restore_after
 gate = STEPS["after"].gate

@@ -6,12 +6,19 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.messages.text import count_and_name, format_count
-from rke2_acceptance.restore import before, conditions, reused_ids, sentences, snapshot, startup
+from rke2_acceptance.common.messages.text import count_and_name, format_count
+from rke2_acceptance.operations.restore import (
+    before,
+    conditions,
+    reused_ids,
+    sentences,
+    snapshot,
+    startup,
+)
 from rke2_acceptance.session.restore.procedure import STEPS
 
 if TYPE_CHECKING:
-    from rke2_acceptance.restore.context import RestoreContext
+    from rke2_acceptance.operations.restore.context import RestoreContext
 
 pytestmark = pytest.mark.restore_before
 gate = STEPS["before"].gate

@@ -1,4 +1,4 @@
-"""The gate of `restore next`. `rke2_acceptance/restore/decision.py` has its rules."""
+"""The gate of `restore next`. `rke2_acceptance/operations/restore/decision.py` has its rules."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.restore import sentences, steps
+from rke2_acceptance.operations.restore import sentences, steps
 from rke2_acceptance.session.restore.procedure import STEPS
 
 if TYPE_CHECKING:
-    from rke2_acceptance.restore.context import RestoreContext
+    from rke2_acceptance.operations.restore.context import RestoreContext
 
 pytestmark = pytest.mark.restore_next
 gate = STEPS["next"].gate

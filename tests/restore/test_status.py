@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.restore import sentences, steps
+from rke2_acceptance.operations.restore import sentences, steps
 from rke2_acceptance.session.restore.procedure import STEPS
 
 if TYPE_CHECKING:
-    from rke2_acceptance.restore.context import RestoreContext
+    from rke2_acceptance.operations.restore.context import RestoreContext
 
 pytestmark = pytest.mark.restore_status
 gate = STEPS["status"].gate

@@ -1,16 +1,16 @@
 """The gates of `after`, and the gate of `before` that records the baseline which they expect."""
 
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.roll_checks import baseline, next_node, workloads
-from rke2_acceptance.roll_checks.after import (
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.operations.roll_checks import baseline, next_node, workloads
+from rke2_acceptance.operations.roll_checks.after import (
     check_encryption_hashes,
     check_etcd,
     check_labels_and_taints,
     check_versions,
 )
-from rke2_acceptance.roll_checks.charts import check_charts
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.waiting import wait_until
+from rke2_acceptance.operations.roll_checks.charts import check_charts
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.waiting import wait_until
 from rke2_acceptance.session.rolls.procedure import after, before
 
 REPAIR = "The roll stays open. Wait or repair, and then run `after` again."

@@ -1,9 +1,9 @@
 """The gates of a roll with `--parallel`, in which several agents may go at once."""
 
-from rke2_acceptance.roll_checks import batch
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.rolls.events import PARALLEL_KINDS
-from rke2_acceptance.rolls.rules import get_batch_size
+from rke2_acceptance.operations.roll_checks import batch
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.procedures.rolls.events import PARALLEL_KINDS
+from rke2_acceptance.procedures.rolls.rules import get_batch_size
 from rke2_acceptance.session.rolls.procedure import before, next_node
 
 WITHOUT_BATCHES = "this applies only to agents in batches"

@@ -1,8 +1,7 @@
 """The gates of `before`, and the gates that measure the same things again in later steps."""
 
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.procedure.repeatable import Condition
-from rke2_acceptance.roll_checks import (
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.operations.roll_checks import (
     preflight,
     rancher,
     rollback,
@@ -10,9 +9,10 @@ from rke2_acceptance.roll_checks import (
     stored_versions,
     target,
 )
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.waiting import wait_until
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.waiting import wait_until
+from rke2_acceptance.procedures.model.repeatable import Condition
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls import health
 from rke2_acceptance.session.rolls.procedure import after, before, next_node
 
@@ -96,7 +96,7 @@ def test_snapshot(roll: RollContext) -> None:
     roll.require(snapshots.check_snapshot_before, snapshots.plan_verification)
     if roll.options.get("token_file"):
         # Every step imports this file, and only this option needs the reader of snapshots.
-        from rke2_acceptance.roll_checks import backup  # noqa: PLC0415
+        from rke2_acceptance.operations.roll_checks import backup  # noqa: PLC0415
 
         backup.require_restorable_snapshot(roll)
 

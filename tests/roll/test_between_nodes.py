@@ -1,6 +1,6 @@
 """The gates that run the health checks between the nodes of a roll."""
 
-from rke2_acceptance.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.context import RollContext
 from rke2_acceptance.session.rolls import health
 from rke2_acceptance.session.rolls.procedure import next_node, node
 

@@ -1,8 +1,8 @@
 """The gates that run the operator's own checks, which `before --checks` names."""
 
-from rke2_acceptance.procedure.repeatable import Condition
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.rolls.events import RollSetting
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.procedures.model.repeatable import Condition
+from rke2_acceptance.procedures.rolls.events import RollSetting
 from rke2_acceptance.session.rolls.procedure import after, before, next_node
 
 HAS_CHECKS: Condition = (

@@ -1,16 +1,16 @@
 """The gates that only maintenance has. Those of `node` prove that the node was really changed."""
 
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.roll_checks import (
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.operations.roll_checks import (
     certificates,
     changes,
     configuration,
     encryption_key,
     replacement,
 )
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.waiting import wait_until
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.waiting import wait_until
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import before, next_node, node
 
 MAINTENANCE = [kind for kind in RollKind if kind is not RollKind.UPGRADE]

@@ -1,11 +1,11 @@
 """The gates of `next`: the cluster can spare this node now."""
 
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.roll_checks.batch import check_with_absent_nodes
-from rke2_acceptance.roll_checks.charts import check_charts_before_node
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.next_node import (
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.operations.roll_checks.batch import check_with_absent_nodes
+from rke2_acceptance.operations.roll_checks.charts import check_charts_before_node
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.next_node import (
     check_claims,
     check_longhorn_volumes,
     check_no_outage,
@@ -16,11 +16,11 @@ from rke2_acceptance.roll_checks.next_node import (
     check_safety_again,
     check_servers_upgraded,
 )
-from rke2_acceptance.roll_checks.skips import check_skipped_servers_minor
-from rke2_acceptance.roll_checks.stored_versions import catch_up_on_stored_versions
-from rke2_acceptance.roll_checks.waiting import wait_until
-from rke2_acceptance.roll_checks.workloads import check_add_ons, check_workloads
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.operations.roll_checks.skips import check_skipped_servers_minor
+from rke2_acceptance.operations.roll_checks.stored_versions import catch_up_on_stored_versions
+from rke2_acceptance.operations.roll_checks.waiting import wait_until
+from rke2_acceptance.operations.roll_checks.workloads import check_add_ons, check_workloads
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import next_node
 
 VOLUME_CHECKS = [check_claims, check_longhorn_volumes]

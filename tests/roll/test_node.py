@@ -4,12 +4,12 @@ They follow the order in which RKE2 starts. Each waits for those before it, so t
 the first cause and not its symptoms.
 """
 
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.roll_checks import etcd, recovery, versions
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.waiting import wait_until
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.operations.roll_checks import etcd, recovery, versions
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.waiting import wait_until
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import node
 
 REPAIR = "Change no other node. Wait or repair this one, and then check it again."

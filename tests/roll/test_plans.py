@@ -1,8 +1,8 @@
 """The gates that keep system-upgrade-controller from starting a node out of turn."""
 
-from rke2_acceptance.roll_checks import plans, upgrade_jobs
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.operations.roll_checks import plans, upgrade_jobs
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import after, before, next_node
 
 

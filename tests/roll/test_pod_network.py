@@ -1,10 +1,10 @@
 """The gates of `before --network`, and the gate that removes the pods of any network test."""
 
-from rke2_acceptance.procedure.repeatable import Condition
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.network_pods import clear_test_pods
-from rke2_acceptance.roll_checks.waiting import wait_until
-from rke2_acceptance.rolls.events import RollSetting
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.network_pods import clear_test_pods
+from rke2_acceptance.operations.roll_checks.waiting import wait_until
+from rke2_acceptance.procedures.model.repeatable import Condition
+from rke2_acceptance.procedures.rolls.events import RollSetting
 from rke2_acceptance.session.rolls.procedure import after, before, next_node, node
 
 TESTS_NETWORK: Condition = (

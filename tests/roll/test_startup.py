@@ -1,14 +1,14 @@
 """The gates that ask whether RKE2 will start again, and whether clients can then use the server."""
 
 from rke2_acceptance.components.nodes.start_rules.settings_on_disk import get_shared_host
-from rke2_acceptance.roll_checks import charts, endpoint, target
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.startup.prerequisites import check_prerequisites
-from rke2_acceptance.roll_checks.startup.settings import check_configuration
-from rke2_acceptance.roll_checks.startup.target_settings import check_target_settings
-from rke2_acceptance.roll_checks.startup.tokens import check_node_passwords, check_tokens
-from rke2_acceptance.roll_checks.waiting import wait_until
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.operations.roll_checks import charts, endpoint, target
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.startup.prerequisites import check_prerequisites
+from rke2_acceptance.operations.roll_checks.startup.settings import check_configuration
+from rke2_acceptance.operations.roll_checks.startup.target_settings import check_target_settings
+from rke2_acceptance.operations.roll_checks.startup.tokens import check_node_passwords, check_tokens
+from rke2_acceptance.operations.roll_checks.waiting import wait_until
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import before, next_node, node
 
 UPGRADE = [RollKind.UPGRADE]

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from msgspec import UNSET
 
-from rke2_acceptance.queries.json_models import parse_optional_time
+from rke2_acceptance.cluster.queries.json_models import parse_optional_time
 
 if TYPE_CHECKING:
     from datetime import datetime
 
+    from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource
     from rke2_acceptance.components.argocd.application import Application
     from rke2_acceptance.components.argocd.cli import RepositoryConnection
-    from rke2_acceptance.queries.kube.argocd import ManagedResource
 
 
 def compared_source(application: Application) -> tuple[str, str, str] | None:

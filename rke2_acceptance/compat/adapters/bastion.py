@@ -6,15 +6,15 @@ from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.compat.adapters.containers import as_rows
 from rke2_acceptance.components.preconditions.bastion import KubeconfigSummary
-from rke2_acceptance.queries.findings import Finding
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rke2_acceptance.cluster.queries.results import Unknown
     from rke2_acceptance.components.preconditions.bastion import BastionState, HostsJsonCopy
-    from rke2_acceptance.queries.results import Unknown
 
 
 @dataclass(frozen=True, slots=True)

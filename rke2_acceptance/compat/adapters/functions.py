@@ -5,19 +5,19 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, cast
 
-from rke2_acceptance import gates
 from rke2_acceptance.components.cilium import release
 from rke2_acceptance.components.workers import agents
+from rke2_acceptance.procedures import gates
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.kube.pods import PodList
+    from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
     from rke2_acceptance.components.workers.worker_drill import WorkerDrill
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.kube.pods import PodList
-    from rke2_acceptance.queries.kube.workloads import DaemonSet
 
 
 def joined(seen: RegisteredNode | None, node: Node, cluster: Cluster | None = None) -> Findings:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, check_all
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt, require_known
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.argocd.application import get_target_namespace
 from rke2_acceptance.components.argocd.argocd import (
     APPLICATION_CONTROLLER,
@@ -41,19 +44,16 @@ from rke2_acceptance.components.workers.agents import (
     format_agent_journal_hint,
     format_taint,
 )
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, check_all
-from rke2_acceptance.queries.results import Unknown, excerpt, require_known
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.host.files import FileStat
-    from rke2_acceptance.queries.kube.namespaces import NamespaceObject
-    from rke2_acceptance.queries.kube.nodes import NodeList
-    from rke2_acceptance.queries.kube.pods import PodList
-    from rke2_acceptance.queries.kube.storage import StorageClass
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.host.files import FileStat
+    from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.queries.kube.pods import PodList
+    from rke2_acceptance.cluster.queries.kube.storage import StorageClass
 
 _MAX_TEXT_LENGTH: Final = 80
 DEPLOYMENTS: Final = (

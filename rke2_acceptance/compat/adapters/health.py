@@ -5,8 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from rke2_acceptance.applylog.health.history import CheckHistory
-from rke2_acceptance.health.checks import (
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.kube.lists import get_first_page, read_pages
+from rke2_acceptance.cluster.queries.query import Observer
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.operations.health.checks import (
     argocd,
     certificates,
     control_plane,
@@ -16,26 +19,23 @@ from rke2_acceptance.health.checks import (
     snapshots,
     system,
 )
-from rke2_acceptance.health.checks import charts as chart_checks
-from rke2_acceptance.health.checks import cilium as cilium_checks
-from rke2_acceptance.health.checks import encryption as encryption_checks
-from rke2_acceptance.health.checks import pods as pod_checks
-from rke2_acceptance.health.checks import versions as version_checks
-from rke2_acceptance.health.checks import volumes as volume_checks
-from rke2_acceptance.health.checks.vip import check_keepalived
-from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.health.policy import classify_message
-from rke2_acceptance.health.registry import with_path_lookups
-from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.kube.lists import get_first_page, read_pages
-from rke2_acceptance.queries.query import Observer
-from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.operations.health.checks import charts as chart_checks
+from rke2_acceptance.operations.health.checks import cilium as cilium_checks
+from rke2_acceptance.operations.health.checks import encryption as encryption_checks
+from rke2_acceptance.operations.health.checks import pods as pod_checks
+from rke2_acceptance.operations.health.checks import versions as version_checks
+from rke2_acceptance.operations.health.checks import volumes as volume_checks
+from rke2_acceptance.operations.health.checks.vip import check_keepalived
+from rke2_acceptance.operations.health.context import HealthContext
+from rke2_acceptance.operations.health.policy import classify_message
+from rke2_acceptance.operations.health.registry import with_path_lookups
+from rke2_acceptance.records.applylog.health.history import CheckHistory
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
     from datetime import datetime
 
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
 
 Found: TypeAlias = "Iterable[str | tuple[str, str]]"
 """Today's findings, or those of 0.2: a message, or a place for waivers and a message."""

@@ -5,17 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries.json_models import JsonObject, as_json, convert_json
-from rke2_acceptance.queries.kube import kubectl
-from rke2_acceptance.queries.kube.kubectl import get_object_field
-from rke2_acceptance.queries.kube.pods import PodList, Pods, parse_pods
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, parse_stdout, require_success
+from rke2_acceptance.cluster.inventory.cluster import Label
+from rke2_acceptance.cluster.queries.json_models import JsonObject, as_json, convert_json
+from rke2_acceptance.cluster.queries.kube import kubectl
+from rke2_acceptance.cluster.queries.kube.kubectl import get_object_field
+from rke2_acceptance.cluster.queries.kube.pods import PodList, Pods, parse_pods
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
 
 if TYPE_CHECKING:
-    from rke2_acceptance.queries.kube.model import Expression
-    from rke2_acceptance.queries.kube.workloads import Budget
+    from rke2_acceptance.cluster.queries.kube.model import Expression
+    from rke2_acceptance.cluster.queries.kube.workloads import Budget
 
 T = TypeVar("T")
 

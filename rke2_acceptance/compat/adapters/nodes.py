@@ -11,10 +11,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
+    from rke2_acceptance.cluster.queries.results import Unknown
     from rke2_acceptance.components.nodes.readiness import Heartbeat
     from rke2_acceptance.components.secrets.encryption import ClusterEncryption, EncryptionStatus
     from rke2_acceptance.components.vip.keepalived_config import CheckScript, KeepalivedConfig
-    from rke2_acceptance.queries.results import Unknown
 
 
 @dataclass(frozen=True, slots=True)

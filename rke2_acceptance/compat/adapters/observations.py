@@ -8,17 +8,17 @@ from functools import partial, wraps
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.queries import json_models, results
-from rke2_acceptance.queries.host import clocks, files, units
-from rke2_acceptance.queries.kube import kubectl, objects, pod_exec
-from rke2_acceptance.queries.query import DryRunClient, NotQueried, QueryMethod, by_request
-from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.cluster.queries import json_models, results
+from rke2_acceptance.cluster.queries.host import clocks, files, units
+from rke2_acceptance.cluster.queries.kube import kubectl, objects, pod_exec
+from rke2_acceptance.cluster.queries.query import DryRunClient, NotQueried, QueryMethod, by_request
+from rke2_acceptance.cluster.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.queries.query import Observer, Query
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.cluster.queries.query import Observer, Query
+    from rke2_acceptance.cluster.queries.requests import Request
 
 T = TypeVar("T")
 

@@ -181,19 +181,19 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "components.preconditions.group_variables:GroupVariablesFile": {"stated": "values"},
     "components.preconditions.token_file:TokenFile": {"begins": "starts_with_hex"},
     "components.preconditions.workstation:WorkstationState": {"way": "reachable_server"},
-    "components.restore.restore:FreezeOnError": {"remaining": "remaining_steps"},
-    "components.restore.reset:ResetVerdict": {"ending": "state", "why": "reason"},
-    "components.restore.restore:RestoreDrill": {
+    "components.restore_drill.restore:FreezeOnError": {"remaining": "remaining_steps"},
+    "components.restore_drill.reset:ResetVerdict": {"ending": "state", "why": "reason"},
+    "components.restore_drill.restore:RestoreDrill": {
         "first": "first_server",
         "guarded": "guarded_nodes",
         "members": "old_member_names",
     },
-    "components.restore.preflight:ServerSetup": {"token": "token_sha256"},
+    "components.restore_drill.preflight:ServerSetup": {"token": "token_sha256"},
     "components.etcd.snapshot_files:CopyPermissions": {"folder": "directory"},
-    "components.restore.snapshot:RestoreState": {"quorum": "quorum_verified_at"},
+    "components.restore_drill.snapshot:RestoreState": {"quorum": "quorum_verified_at"},
     "components.etcd.snapshots:SaveResult": {"said": "error_message"},
     "components.etcd.snapshots:SnapshotName": {"seconds": "timestamp"},
-    "components.restore.snapshot:Snapshot": {
+    "components.restore_drill.snapshot:Snapshot": {
         "cluster": "cluster_identity",
         "copy": "copy_path",
         "encrypted": "encryption",
@@ -201,7 +201,9 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "proved": "verified_at",
         "second": "marker_after",
     },
-    "components.restore.workloads_before_restore:ClusterContents": {"networks": "cni_daemonsets"},
+    "components.restore_drill.workloads_before_restore:ClusterContents": {
+        "networks": "cni_daemonsets"
+    },
     "components.secrets.cleanup_stop:CleanupStop": {"revoked": "revocation", "why": "reason"},
     "components.secrets.cleanup_stop:Credential": {
         "example": "example_attestation",
@@ -277,8 +279,8 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "drills.step:Step": {"limit": "timeout", "manner": "mode", "said": "display_text"},
     "drills.undo:NoUndo": {"why": "reason"},
     "drills.undo:Undo": {"again": "retry_interval", "limit": "command_timeout"},
-    "procedure.procedure:Criterion": {"part": "section", "remark": "note"},
-    "procedure.gate:Gate": {
+    "procedures.model.procedure:Criterion": {"part": "section", "remark": "note"},
+    "procedures.model.gate:Gate": {
         "after": "depends_on",
         "authorized": "needs_authorization",
         "bars": "blocks_next_phase",
@@ -292,26 +294,28 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "stated": "list_items_to_attest",
         "asks": "queries",
     },
-    "inventory.cluster:Cluster": {"accepted": "waivers"},
-    "inventory.document:YamlTable": {"spot": "location"},
-    "inventory.document:YamlValue": {"spot": "location"},
-    "inventory.cluster:Tofu": {"on_controller": "on_workstation"},
-    "queries.findings:Finding": {
+    "cluster.inventory.cluster:Cluster": {"accepted": "waivers"},
+    "cluster.inventory.document:YamlTable": {"spot": "location"},
+    "cluster.inventory.document:YamlValue": {"spot": "location"},
+    "cluster.inventory.cluster:Tofu": {"on_controller": "on_workstation"},
+    "cluster.queries.findings:Finding": {
         "look": "hint",
         "right": "expected",
         "rows": "details",
         "seen": "observed",
     },
-    "queries.kube.argocd:ManagedResource": {"named": "compat.adapters.argocd:kind_and_name"},
-    "queries.kube.argocd:Operation": {
+    "cluster.queries.kube.argocd:ManagedResource": {
+        "named": "compat.adapters.argocd:kind_and_name"
+    },
+    "cluster.queries.kube.argocd:Operation": {
         "automated": "order.initiated_by.automated",
         "dry": "order.sync.dry_run",
         "path": "result.source.path",
         "repo": "result.source.repo",
         "revision": "result.revision",
     },
-    "queries.kube.namespaces:NamespaceObject": {"phase": "status.phase"},
-    "queries.kube.pods:Pod": {
+    "cluster.queries.kube.namespaces:NamespaceObject": {"phase": "status.phase"},
+    "cluster.queries.kube.pods:Pod": {
         "ended_by": "status_reason",
         "known_as": "kubelet_uid",
         "logging": "restart_counts",
@@ -319,30 +323,30 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "taken": "accepted_by_kubelet",
         "wants": "requested_node_labels",
     },
-    "queries.kube.pod_logs:LogSource": {"lately": "recently_restarted"},
-    "queries.kube.storage:Claim": {"created": "metadata.created"},
-    "queries.kube.workloads:Budget": {
+    "cluster.queries.kube.pod_logs:LogSource": {"lately": "recently_restarted"},
+    "cluster.queries.kube.storage:Claim": {"created": "metadata.created"},
+    "cluster.queries.kube.workloads:Budget": {
         "allowed": "status.disruptions_allowed",
         "desired": "status.desired_healthy",
         "expected": "status.expected_pods",
         "healthy": "status.current_healthy",
         "selects": "compat.adapters.kube:budget_expressions",
     },
-    "queries.kube.workloads:Workload": {
+    "cluster.queries.kube.workloads:Workload": {
         "counted": "is_status_current",
         "noticed": "is_status_current",
         "ready": "status.ready_replicas",
         "wanted": "desired",
     },
-    "queries.query:BoundQueryMethod": {"question": "definition"},
-    "queries.query:Observer": {"asker": "client"},
-    "queries.requests:CommandResult": {"seen": "queries.results:stderr_reason"},
-    "queries.polling:WaitPolicy": {"holds": "stable_for"},
-    "sandbox.dry_run:DryRunSandbox": {"paper": "planner"},
-    "sandbox.manifests:PodSpec": {"on": "node_selector"},
-    "sandbox.removal:NamespaceAdoption": {"before": "preexisting_uids"},
-    "sandbox.removal:NamespaceRemover": {"forget": "clear_cache"},
-    "sandbox.sandbox:Sandbox": {"asker": "client", "forget": "clear_cache"},
+    "cluster.queries.query:BoundQueryMethod": {"question": "definition"},
+    "cluster.queries.query:Observer": {"asker": "client"},
+    "cluster.queries.requests:CommandResult": {"seen": "cluster.queries.results:stderr_reason"},
+    "cluster.queries.polling:WaitPolicy": {"holds": "stable_for"},
+    "drills.sandbox.dry_run:DryRunSandbox": {"paper": "planner"},
+    "drills.sandbox.manifests:PodSpec": {"on": "node_selector"},
+    "drills.sandbox.removal:NamespaceAdoption": {"before": "preexisting_uids"},
+    "drills.sandbox.removal:NamespaceRemover": {"forget": "clear_cache"},
+    "drills.sandbox.sandbox:Sandbox": {"asker": "client", "forget": "clear_cache"},
     "session.run:Run": {
         "broken_log": "log_error",
         "drilling": "drills",
@@ -353,9 +357,12 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "stated": "statements",
         "told": "printed_note_count",
     },
-    "transport.api_client:_PoolManager": {"asker": "client", "learn": "register_secret"},
-    "transport.copy_plan:FileCopy": {"command_limit": "command_timeout", "limit": "timeout"},
-    "transport.remote_client:RemoteClient": {
+    "cluster.transport.api_client:_PoolManager": {"asker": "client", "learn": "register_secret"},
+    "cluster.transport.copy_plan:FileCopy": {
+        "command_limit": "command_timeout",
+        "limit": "timeout",
+    },
+    "cluster.transport.remote_client:RemoteClient": {
         "hushed": "quiet",
         "unanswered": "inconclusive_requests",
     },

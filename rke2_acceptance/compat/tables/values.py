@@ -26,6 +26,8 @@ VALUES: Final[dict[str, dict[str, str]]] = {
         "active": "compat.adapters.nodes:active_key"
     },
     "components.vip.keepalived_config:CheckScript": {"user": "compat.adapters.nodes:block_user"},
-    "queries.kube.pods:Pods": {"everywhere": "compat.adapters.kube:everywhere"},
-    "queries.kube.storage:StorageClass": {"parameters": "compat.adapters.containers:as_pairs"},
+    "cluster.queries.kube.pods:Pods": {"everywhere": "compat.adapters.kube:everywhere"},
+    "cluster.queries.kube.storage:StorageClass": {
+        "parameters": "compat.adapters.containers:as_pairs"
+    },
 }

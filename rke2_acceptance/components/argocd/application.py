@@ -10,16 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import UNSET
 
-from rke2_acceptance.components.argocd.cli import (
-    format_argocd_hint,
-    get_argocd_namespace,
-    quote_error,
-)
-from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_times
-from rke2_acceptance.queries import json_models
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -28,22 +20,30 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
     format_findings,
 )
-from rke2_acceptance.queries.kube.argocd import (
+from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationObject,
     ApplicationSpec,
     ApplicationStatus,
     Operation,
 )
-from rke2_acceptance.queries.kube.model import parse_object
-from rke2_acceptance.queries.polling import WaitPolicy
-from rke2_acceptance.queries.results import ReadInterval, Unknown, excerpt
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.cluster.queries.polling import WaitPolicy
+from rke2_acceptance.cluster.queries.results import ReadInterval, Unknown, excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_times
+from rke2_acceptance.components.argocd.cli import (
+    format_argocd_hint,
+    get_argocd_namespace,
+    quote_error,
+)
+from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from datetime import datetime
 
-    from rke2_acceptance.inventory.cluster import Cluster, Limits
-    from rke2_acceptance.queries.host.clocks import Skew
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits
+    from rke2_acceptance.cluster.queries.host.clocks import Skew
 
 _DEFAULT_SOURCE_PATH = "kubernetes/platform"
 _COMMIT_SHA = re.compile(r"[0-9a-f]{7,64}")

@@ -4,28 +4,28 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.host import clocks
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.argocd import ApplicationObject
+from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
+from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
+from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.results import excerpt, get_read_interval, require_known
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     Application,
     get_target_namespace,
     parse_application,
 )
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding
-from rke2_acceptance.queries.host import clocks
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.argocd import ApplicationObject
-from rke2_acceptance.queries.kube.namespaces import NamespaceObject
-from rke2_acceptance.queries.kube.pod_model import PodObject
-from rke2_acceptance.queries.kube.pods import PodList, parse_selected_pods
-from rke2_acceptance.queries.query import Observer, Query, Uncached, or_unknown, query
-from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.queries.results import excerpt, get_read_interval, require_known
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.host.clocks import Skew
-    from rke2_acceptance.queries.kube.pods import Pod
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.host.clocks import Skew
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 ARGOCD_SERVER: Final = "argocd-server"
 APPLICATION_CONTROLLER: Final = "argocd-application-controller"

@@ -17,16 +17,19 @@ from urllib.parse import urlsplit
 
 from msgspec import structs
 
-from rke2_acceptance.components.nodes.pins import format_pin_hint
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import redact_start
-from rke2_acceptance.queries import commands, json_models
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries import commands, json_models
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+)
+from rke2_acceptance.cluster.queries.json_models import JsonModel, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     ReadInterval,
     Unknown,
@@ -38,10 +41,13 @@ from rke2_acceptance.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import redact_start
+from rke2_acceptance.components.nodes.pins import format_pin_hint
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import CommandResult
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import CommandResult
 
 _ERROR_PREFIXES: Final = re.compile(
     r"rpc error: code = \w+ desc = |Unable to connect to repository: "

@@ -11,6 +11,15 @@ from fnmatch import fnmatchcase
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, format_findings
+from rke2_acceptance.cluster.queries.kube.argocd import (
+    ApplicationSpec,
+    ApplicationStatus,
+    ManagedResource,
+)
+from rke2_acceptance.cluster.queries.requests import KUBERNETES
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     Application,
     check_root_application,
@@ -22,19 +31,14 @@ from rke2_acceptance.components.argocd.cli import get_argocd_namespace, quote_er
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit, ManagedObjects
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, Fix, format_findings
-from rke2_acceptance.queries.kube.argocd import ApplicationSpec, ApplicationStatus, ManagedResource
-from rke2_acceptance.queries.requests import KUBERNETES
-from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.host.clocks import Skew
+    from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference, Operation
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.host.clocks import Skew
-    from rke2_acceptance.queries.kube.argocd import IgnoredDifference, Operation
 
 _LOG_FIELDS = {"host": KUBERNETES}
 _PLACEHOLDER_TARGET = ManagedResource(

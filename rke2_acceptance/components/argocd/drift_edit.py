@@ -15,21 +15,21 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from msgspec import structs
 
-from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix, format_findings
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.kube import configuration, objects
-from rke2_acceptance.queries.kube.model import Metadata
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, format_findings
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.kube import configuration, objects
+from rke2_acceptance.cluster.queries.kube.model import Metadata
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import (
     KUBERNETES,
     HttpResponse,
     KubeChange,
     format_kube_request,
 )
-from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.sandbox.manifests import describe_change_failure
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.drills.sandbox.manifests import describe_change_failure
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

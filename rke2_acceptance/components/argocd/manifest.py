@@ -11,18 +11,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.argocd.cli import get_pinned_argocd_version
-from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, combine_findings
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     parse_stdout,
     require_executed,
     require_success,
 )
+from rke2_acceptance.components.argocd.cli import get_pinned_argocd_version
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 LARGE_CRD_NAME: Final = "applicationsets.argoproj.io"
 """The CRD that is too large for a client-side apply."""

@@ -10,6 +10,23 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+    format_findings,
+)
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.configuration import Secret
+from rke2_acceptance.cluster.queries.kube.model import parse_list
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.results import ParseError, ReadInterval, Unknown, excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.argocd.application import require_inventory_names
 from rke2_acceptance.components.argocd.cli import (
     CREDENTIAL_PLACEHOLDER,
@@ -21,29 +38,12 @@ from rke2_acceptance.components.argocd.cli import (
     redact_url_credential,
 )
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_times
-from rke2_acceptance.queries import json_models
-from rke2_acceptance.queries.findings import (
-    Diagnose,
-    Finding,
-    Findings,
-    Fix,
-    combine_findings,
-    format_findings,
-)
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.configuration import Secret
-from rke2_acceptance.queries.kube.model import parse_list
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.queries.results import ParseError, ReadInterval, Unknown, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.host.clocks import Skew
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.host.clocks import Skew
 
 _REPOSITORY_LABEL: Final = "argocd.argoproj.io/secret-type=repository"
 _RECREATE_SECRET_HINT: Final = Fix("recreate the Secret from stdin, as the runbook says")

@@ -14,11 +14,11 @@ from cryptography.exceptions import InvalidTag, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from rke2_acceptance.cluster.queries import x509
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.saved_token import SERVER_TOKEN_PATH, hash_password
 from rke2_acceptance.components.backup.token_forms import recognize_form
-from rke2_acceptance.queries import x509
-from rke2_acceptance.queries.findings import Finding, Fix, Level
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

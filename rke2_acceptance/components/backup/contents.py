@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from rke2_acceptance.cluster.queries.kube.custom_resources import UpgradePlan
+from rke2_acceptance.cluster.queries.kube.model import Object, decode
+from rke2_acceptance.cluster.queries.kube.nodes import Lease, RegisteredNode
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.backup.protobuf import get_bytes, get_integer, list_bytes
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.kube.custom_resources import UpgradePlan
-from rke2_acceptance.queries.kube.model import Object, decode
-from rke2_acceptance.queries.kube.nodes import Lease, RegisteredNode
-from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -5,19 +5,19 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, cast
 
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.components.backup.verify import ignore_progress, verify_snapshot
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.prefetch import BatchClient
     from rke2_acceptance.components.backup.image import Download, Progress
     from rke2_acceptance.components.backup.saved_token import SavedToken
     from rke2_acceptance.components.backup.verify import Verification
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.prefetch import BatchClient
 
 
 def build_download_request(cluster: Cluster, host: str, path: str) -> HostCommand:

@@ -14,19 +14,19 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from nacl.exceptions import CryptoError
 from nacl.secret import SecretBox
 
+from rke2_acceptance.common.messages.text import format_count, format_first_names, sanitize
 from rke2_acceptance.components.backup.bootstrap import ENCRYPTION_CONFIG_PATH
 from rke2_acceptance.components.backup.contents import is_object
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.keyspace import ENCRYPTED_PREFIX
-from rke2_acceptance.messages.text import format_count, format_first_names, sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from rke2_acceptance.cluster.queries.findings import Finding
     from rke2_acceptance.components.backup.bootstrap import Bootstrap
     from rke2_acceptance.components.backup.image import Progress
     from rke2_acceptance.components.backup.keyspace import Keyspace
-    from rke2_acceptance.queries.findings import Finding
 
 _SECRETS_PREFIX: Final = "/registry/secrets/"
 _RKE2_KEY: Final = re.compile(rb"k8s:enc:(aescbc|secretbox):v1:\1key[-:]")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 
 USE_ANOTHER: Final = "Do not restore this snapshot. Verify another one, or take a new one."
 TRY_A_RESTORE: Final = "Restore it on a spare, isolated machine to find out whether it works."

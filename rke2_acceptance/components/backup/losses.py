@@ -14,19 +14,19 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.backup.contents import REGISTRY, clean_name, split_key
 from rke2_acceptance.components.etcd.etcdctl import run_etcdctl
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_first_names
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, parse_stdout, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.components.backup.contents import Contents
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
 
 _KEYS_PER_PAGE: Final = 20_000
 _MAX_PAGES: Final = 100

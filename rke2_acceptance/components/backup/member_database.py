@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from msgspec import field
 
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import ParseError, require_success
 from rke2_acceptance.components.backup.bbolt import HEADER_BYTES, Database, find_meta
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.image import MAX_BYTES
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import ParseError, require_success
 
 if TYPE_CHECKING:
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.prefetch import BatchClient
     from rke2_acceptance.components.backup.bbolt import Meta, RandomAccess
     from rke2_acceptance.components.backup.image import Download, Progress
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.prefetch import BatchClient
 
 _INDEX_BYTES: Final = 8
 # An intact database needs fewer than ten reads, and each one is a round trip.

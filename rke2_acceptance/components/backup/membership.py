@@ -12,19 +12,19 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import field
 
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.backup.contents import describe_contents
 from rke2_acceptance.components.backup.errors import SnapshotError
 from rke2_acceptance.components.backup.image import open_database, open_image
 from rke2_acceptance.components.backup.keyspace import Keyspace
 from rke2_acceptance.components.backup.verify import ignore_progress
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.components.backup.image import Download, Image
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 _UNREADABLE: Final = (SnapshotError, InconclusiveError, OSError)
 

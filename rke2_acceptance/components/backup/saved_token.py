@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import quote_argument
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.secrets import register_secret, without_traceback
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.secrets import register_secret, without_traceback
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import quote_argument
 
 SERVER_TOKEN_PATH: Final = "/var/lib/rancher/rke2/server/token"
 _MAX_BYTES: Final = 16 * 1024

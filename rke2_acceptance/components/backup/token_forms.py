@@ -11,7 +11,7 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from rke2_acceptance.queries.secrets import register_secret
+from rke2_acceptance.cluster.queries.secrets import register_secret
 
 _FORMS: Final = {
     r"(?m)^kind: *Secret\b|\"kind\": *\"Secret\"": (

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.backup.saved_token import (
     SERVER_TOKEN_PATH,
     InvalidTokenError,
@@ -11,14 +13,12 @@ from rke2_acceptance.components.backup.saved_token import (
 )
 from rke2_acceptance.components.backup.token_forms import recognize_form
 from rke2_acceptance.components.nodes.tokens import Tokens
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix, Level, Urgency
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
-    from rke2_acceptance.queries.context import Context
 
 
 def check_saved_token(ctx: Context, snapshots: Sequence[ListedSnapshot]) -> Iterator[Finding]:

@@ -9,14 +9,14 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.components.backup.bootstrap import check_authorities, open_bootstrap
 from rke2_acceptance.components.backup.contents import describe_contents
 from rke2_acceptance.components.backup.encryption import check_secrets
 from rke2_acceptance.components.backup.errors import SnapshotError, UnverifiableError
 from rke2_acceptance.components.backup.image import open_image
 from rke2_acceptance.components.backup.keyspace import Keyspace
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

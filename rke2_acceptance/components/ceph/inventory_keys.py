@@ -5,13 +5,13 @@ from __future__ import annotations
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, TypeVar
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
     from ipaddress import IPv4Network
 
-    from rke2_acceptance.inventory.cluster import Ceph, Cluster, Gateway, Node
+    from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Gateway, Node
 
 T = TypeVar("T")
 

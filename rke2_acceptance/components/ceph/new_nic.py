@@ -13,25 +13,25 @@ from ipaddress import IPv4Interface
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names, sanitize
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph_network,
     require_gateway,
     require_inventory_key,
 )
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_first_names, sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.results import Unknown, excerpt
-from rke2_acceptance.workstation.installation import COMMAND
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from ipaddress import IPv4Network
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway, Tofu
+    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.ceph.tofu_plan import Change, Resource, TofuPlan
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster, Gateway, Tofu
 
 _MAX_LISTED_RESOURCES: Final = 8
 _MANUAL_REVIEW_HINT: Final = Diagnose(

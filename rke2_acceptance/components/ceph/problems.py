@@ -7,16 +7,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+)
+from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.results import Unknown, format_exit_status, format_request
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import CommandResult
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import CommandResult
 
 Problems: TypeAlias = "Iterable[str | Unknown]"
 

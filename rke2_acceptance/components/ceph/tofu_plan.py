@@ -10,20 +10,20 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from msgspec import UNSET, Meta, field
 
-from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.host import files
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, Uncached, query
-from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     excerpt,
     parse_stdout,
     require_executed,
     require_success,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 AGENT_LOGS: Final = "kubectl -n kube-system logs -l k8s-app=cilium"
 OPERATOR_LOGS: Final = "kubectl -n kube-system logs -l io.cilium/app=operator"

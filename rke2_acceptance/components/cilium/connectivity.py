@@ -13,19 +13,19 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_first_names, shorten
-from rke2_acceptance.queries import commands
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.kube.namespaces import Namespaces
-from rke2_acceptance.queries.requests import HostCommand, NoResponse, StreamCommand
-from rke2_acceptance.queries.results import excerpt, require_executed
+from rke2_acceptance.cluster.queries import commands
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
+from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse, StreamCommand
+from rke2_acceptance.cluster.queries.results import excerpt, require_executed
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names, shorten
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.sandbox.sandbox import Sandbox
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _MAX_FAILED_ACTIONS: Final = 50
 _MAX_LINE_LENGTH: Final = 300

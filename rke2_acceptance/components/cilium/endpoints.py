@@ -11,22 +11,28 @@ from functools import partial
 from ipaddress import IPv4Network, ip_address, ip_network
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    PermanentFinding,
+)
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumEndpoint, CiliumNodeObject
+from rke2_acceptance.cluster.queries.kube.model import parse_list, parse_unique_list
+from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries import json_models
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.custom_resources import CiliumEndpoint, CiliumNodeObject
-from rke2_acceptance.queries.kube.model import parse_list, parse_unique_list
-from rke2_acceptance.queries.kube.pod_model import PodObject
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 POD_POOL_HINT: Final = f"{SHOW_CILIUM_CONFIG} | grep cluster-pool-ipv4-cidr"
 """The command that shows the configured pod pool. Cilium's default is 10.0.0.0/8."""

@@ -10,24 +10,17 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
-from rke2_acceptance.components.pods.system_components import (
-    CILIUM_AGENT,
-    CILIUM_OPERATOR,
-    SYSTEM_NAMESPACE,
-)
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries import commands, json_models
-from rke2_acceptance.queries.findings import Diagnose, Finding
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.model import parse_list_size
-from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
-from rke2_acceptance.queries.kube.pods import parse_selected_pods
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.inventory.cluster import Label
+from rke2_acceptance.cluster.queries import commands, json_models
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.model import parse_list_size
+from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
+from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     excerpt,
     parse_stdout,
@@ -35,13 +28,20 @@ from rke2_acceptance.queries.results import (
     require_success,
     require_unique,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    CILIUM_OPERATOR,
+    SYSTEM_NAMESPACE,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.kube.model import Reference
-    from rke2_acceptance.queries.kube.pods import Pod
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.kube.model import Reference
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 _PROBE_PROTOCOLS: Final = ("icmp", "http")
 _ZERO_TIME_PREFIX: Final = "0001-"

@@ -15,14 +15,18 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from msgspec import Meta, field
 
-from rke2_acceptance.components.cilium.agents import AGENT_LOGS, SHOW_CILIUM_CONFIG
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries import commands
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
-from rke2_acceptance.queries.json_models import Count, JsonModel, JsonObject, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries import commands
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Wait
+from rke2_acceptance.cluster.queries.json_models import (
+    Count,
+    JsonModel,
+    JsonObject,
+    as_json,
+    convert_json,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     excerpt,
     parse_stdout,
@@ -30,12 +34,14 @@ from rke2_acceptance.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.cilium.agents import AGENT_LOGS, SHOW_CILIUM_CONFIG
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.inventory.cluster import Cluster, Limits
-    from rke2_acceptance.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 PORT_FORWARD_FAILED_STATUS: Final = 69
 """The script's exit status when the port-forward fails (EX_UNAVAILABLE)."""

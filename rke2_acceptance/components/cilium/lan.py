@@ -8,26 +8,32 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Wait,
+    combine_findings,
+)
+from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.nodes import build_node_list_request, parse_nodes
+from rke2_acceptance.cluster.queries.kube.pods import parse_pods
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
-from rke2_acceptance.findings.causes import Cause
-from rke2_acceptance.messages.text import format_first_names
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
-from rke2_acceptance.queries.host.tcp import Ports, TcpResult
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.nodes import build_node_list_request, parse_nodes
-from rke2_acceptance.queries.kube.pods import parse_pods
-from rke2_acceptance.queries.query import Observer, Query, Uncached, or_unknown, query
-from rke2_acceptance.queries.results import Unknown, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.pods import Pod
-    from rke2_acceptance.queries.polling import WaitPolicy
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
+    from rke2_acceptance.cluster.queries.polling import WaitPolicy
 
 HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""

@@ -12,22 +12,22 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.inventory.parts import Cni
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
+from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.hubble import Hubble
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.parts import Cni
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
-from rke2_acceptance.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
-from rke2_acceptance.queries.ownership import format_run_scoped_name
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.sandbox import manifests
+from rke2_acceptance.drills.sandbox import manifests
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.components.cilium.hubble import Flow, Flows
-    from rke2_acceptance.sandbox.sandbox import Sandbox
+    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _TIMED_OUT = re.compile(
     r"wget: (?:download timed out|can't connect to remote host(?: \([^)]*\))?: "

@@ -7,17 +7,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
-from rke2_acceptance.components.pods.system_components import (
-    CILIUM_AGENT,
-    KUBE_PROXY,
-    SYSTEM_NAMESPACE,
-    check_one_ready_pod_per_node,
-)
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries import commands
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.queries import commands
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -25,27 +17,38 @@ from rke2_acceptance.queries.findings import (
     PermanentFinding,
     combine_findings,
 )
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.configuration import ConfigMap
-from rke2_acceptance.queries.kube.model import parse_object
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand, KubeGet
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.host.partial_results import (
+    list_unknown_reasons,
+    parse_or_unknown,
+)
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.configuration import ConfigMap
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
     require_unique,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    KUBE_PROXY,
+    SYSTEM_NAMESPACE,
+    check_one_ready_pod_per_node,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.kube.pods import PodList
-    from rke2_acceptance.queries.kube.workloads import DaemonSet
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.kube.pods import PodList
+    from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
 
 PRE_INSTALL_GATE: Final = "E.1"
 LAST_GATE_BEFORE_CILIUM: Final = "F6-2R"

@@ -15,25 +15,20 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import structs
 
-from rke2_acceptance.components.cilium.agents import list_joined_nodes
-from rke2_acceptance.components.pods.placement import check_node_names_registered
-from rke2_acceptance.findings.causes import Cause
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import format_count, sanitize
-from rke2_acceptance.queries import commands, json_models
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries import commands, json_models
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
     PermanentFinding,
     combine_findings,
 )
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.kube import kubectl as kube
-from rke2_acceptance.queries.query import Observer, Query, Uncached, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.kube import kubectl as kube
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -42,13 +37,18 @@ from rke2_acceptance.queries.results import (
     stderr_reason,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_count, sanitize
+from rke2_acceptance.components.cilium.agents import list_joined_nodes
+from rke2_acceptance.components.pods.placement import check_node_names_registered
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.kube.nodes import NodeList
-    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.queries.requests import Result
 
 _REQUEST_FAILED: Final = re.compile(
     r'context canceled|deadline exceeded|(?:Get|Post) "http|dial tcp|Unauthorized|forbidden'

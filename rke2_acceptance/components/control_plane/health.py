@@ -5,21 +5,21 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.findings import Finding, check_all
+from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import Finding, check_all
-from rke2_acceptance.queries.host.units import Units, format_unit_hint
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.requests import Client
     from rke2_acceptance.components.nodes.api import Readyz
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.requests import Client
 
 
 def check_own_api_ready(readyz: Readyz, server: str) -> Findings:

@@ -13,22 +13,22 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_first_names, sanitize
-from rke2_acceptance.queries.findings import Diagnose, split_into_findings
-from rke2_acceptance.queries.kube.lists import read_pages, request_metadata_list
-from rke2_acceptance.queries.kube.model import Object, Reference
-from rke2_acceptance.queries.kube.objects import is_forbidden
-from rke2_acceptance.queries.requests import HttpResponse
+from rke2_acceptance.cluster.queries.findings import Diagnose, split_into_findings
+from rke2_acceptance.cluster.queries.kube.lists import read_pages, request_metadata_list
+from rke2_acceptance.cluster.queries.kube.model import Object, Reference
+from rke2_acceptance.cluster.queries.kube.objects import is_forbidden
+from rke2_acceptance.cluster.queries.requests import HttpResponse
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names, sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from datetime import datetime
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.kube.custom_resources import HelmChart
-    from rke2_acceptance.queries.requests import KubeGet, Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
+    from rke2_acceptance.cluster.queries.requests import KubeGet, Result
 
 _SELECTOR: Final = "owner=helm"
 _DECRYPTION_ERRORS: Final = (

@@ -8,6 +8,49 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.cluster import StopMethod
+from rke2_acceptance.cluster.inventory.drill_targets import (
+    find_outage_target_refusal,
+    find_reason_not_to_move_vip,
+    find_reason_not_to_stop,
+    find_server_stop_refusal,
+    list_stoppable_servers,
+)
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    check_all,
+    combine_findings,
+    format_findings,
+)
+from rke2_acceptance.cluster.queries.host.partial_results import (
+    list_unknown_reasons,
+    parse_or_unknown,
+)
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult, classify_connect_error
+from rke2_acceptance.cluster.queries.kube.nodes import NodeList, Nodes
+from rke2_acceptance.cluster.queries.polling import Deadline
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import (
+    ConnectionRejected,
+    NoResponse,
+    TcpConnected,
+    TcpProbe,
+)
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    parse_stdout,
+    require_known,
+    require_success,
+)
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.components.control_plane.health import check_own_api_ready
 from rke2_acceptance.components.control_plane.outage_coverage import (
     OutageCoverage,
@@ -34,49 +77,14 @@ from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import STEP_SCRIPT, Step
 from rke2_acceptance.drills.units import RKE2_SERVER_UNIT
-from rke2_acceptance.inventory.cluster import StopMethod
-from rke2_acceptance.inventory.drill_targets import (
-    find_outage_target_refusal,
-    find_reason_not_to_move_vip,
-    find_reason_not_to_stop,
-    find_server_stop_refusal,
-    list_stoppable_servers,
-)
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import format_count, join_abbreviated
-from rke2_acceptance.queries.context import WARNINGS
-from rke2_acceptance.queries.findings import (
-    Diagnose,
-    Finding,
-    Findings,
-    Fix,
-    check_all,
-    combine_findings,
-    format_findings,
-)
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
-from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
-from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
-from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import ConnectionRejected, NoResponse, TcpConnected, TcpProbe
-from rke2_acceptance.queries.results import (
-    ParseError,
-    Unknown,
-    excerpt,
-    parse_stdout,
-    require_known,
-    require_success,
-)
-from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.requests import Client
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.undo import Undo
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Client
 
 _OCTAL_ESCAPE = re.compile(r"\\([0-7]{3})")
 _VOLUME_DEVICE_PATTERN = re.compile(r"/dev/(?:rbd|nbd)\d")

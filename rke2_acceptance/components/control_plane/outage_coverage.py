@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.control_plane.outage_leases import MAX_NAMED_NODES
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import format_first_names
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 
 def has_floating_vip(cluster: Cluster) -> bool:

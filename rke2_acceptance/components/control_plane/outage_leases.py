@@ -8,21 +8,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level, split_into_findings
+from rke2_acceptance.cluster.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.nodes.readiness import parse_lease_renew_times
 from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.inventory.limits import format_timeout
-from rke2_acceptance.messages.text import format_first_names
-from rke2_acceptance.queries.findings import Finding, Findings, Level, split_into_findings
-from rke2_acceptance.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
-from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import datetime
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Cluster, Node
 
 MAX_NAMED_NODES: Final = 20
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import Final
 
-from rke2_acceptance.queries.findings import Finding, split_into_findings
-from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
+from rke2_acceptance.cluster.queries.results import Unknown
 
 ALARM_CAUSES: Final = {"NOSPACE": "etcd NOSPACE alarm", "CORRUPT": "etcd CORRUPT alarm"}
 """The cause for each alarm, by the name that it has in etcd's errors."""

@@ -13,6 +13,27 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import field
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.host.partial_results import (
+    parse_or_unknown,
+    unexpected_result_error,
+)
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_known,
+    require_success,
+    require_unique,
+    value_or_unknown,
+)
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.etcd.causes import (
     ALARM_CAUSES,
     list_query_failures,
@@ -26,33 +47,12 @@ from rke2_acceptance.components.etcd.etcdctl import (
     run_etcdctl,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
-from rke2_acceptance.findings.causes import Cause
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
-from rke2_acceptance.queries.host.partial_results import (
-    parse_or_unknown,
-    unexpected_result_error,
-)
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import (
-    ParseError,
-    Unknown,
-    excerpt,
-    parse_stdout,
-    require_executed,
-    require_known,
-    require_success,
-    require_unique,
-    value_or_unknown,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import CommandResult
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.requests import CommandResult
 
 
 class Member(JsonModel, frozen=True):

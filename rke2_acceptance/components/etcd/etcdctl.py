@@ -6,6 +6,12 @@ import shlex
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
+from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.components.etcd.causes import (
     endpoint_cause,
     list_alarm_causes,
@@ -17,19 +23,13 @@ from rke2_acceptance.components.nodes.listeners import (
     has_connection_error,
     has_no_output,
 )
-from rke2_acceptance.queries.commands import KUBECTL, TLS
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose, Finding
-from rke2_acceptance.queries.host.units import format_unit_hint
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import ParseError, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.query import Observer, Query
-    from rke2_acceptance.queries.requests import CommandResult, Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.query import Observer, Query
+    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 
 DEFAULT_ENDPOINT: Final = f"{LOOPBACK}:{ETCD_CLIENT_PORT}"
 

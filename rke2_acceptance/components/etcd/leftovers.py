@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.etcd.causes import (
     endpoint_cause,
     member_id_cause,
 )
 from rke2_acceptance.components.etcd.etcd import find_member_nodes
-from rke2_acceptance.queries.results import Unknown
 
 if TYPE_CHECKING:
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.components.etcd.etcd import Member, Membership
-    from rke2_acceptance.inventory.cluster import Cluster
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,26 +8,26 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
-from rke2_acceptance.components.etcd.status import EtcdStatus, MemberState
-from rke2_acceptance.components.nodes.listeners import ETCD_METRICS_PORT, Listeners
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import TLS
-from rke2_acceptance.queries.host.tcp import TcpResult
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.metrics import Metrics, parse_metrics
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.commands import TLS
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.metrics import Metrics, parse_metrics
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.results import (
     Unknown,
     parse_stdout,
     require_executed,
     require_known,
     require_success,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
+from rke2_acceptance.components.etcd.status import EtcdStatus, MemberState
+from rke2_acceptance.components.nodes.listeners import ETCD_METRICS_PORT, Listeners
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.requests import HostCommand, Result
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
 
 _CURL: Final = "curl -sS --noproxy '*' --max-time 5"
 _CURL_REFUSED: Final = 7

@@ -10,9 +10,9 @@ from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listene
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.components.etcd.status import MemberState
     from rke2_acceptance.components.nodes.installation import Installation
-    from rke2_acceptance.inventory.cluster import Node
 
 _SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
 _CONTAINER: Final = "--name '^etcd$' --label io.kubernetes.pod.namespace=kube-system"

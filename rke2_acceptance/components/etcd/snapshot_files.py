@@ -13,10 +13,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.installation import Installation
-from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.queries.findings import Finding, Findings, Fix
-from rke2_acceptance.queries.host.files import (
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.host.files import (
     FileStat,
     is_file_missing,
     lacks_only_files,
@@ -26,23 +24,25 @@ from rke2_acceptance.queries.host.files import (
     read_file_stat,
     require_pipeline_success,
 )
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     excerpt,
     parse_stdout,
     require_executed,
     require_success,
 )
-from rke2_acceptance.transport.adaptation import DATA_DIR
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.components.nodes.settings import require_setting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Result
-    from rke2_acceptance.queries.results import Unknown
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.requests import Result
+    from rke2_acceptance.cluster.queries.results import Unknown
 
 TRAILER_BYTES: Final = 32
 PAGE_BYTES: Final = 512

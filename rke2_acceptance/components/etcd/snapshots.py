@@ -12,20 +12,17 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.etcd.snapshot_files import COMPRESSED_MESSAGE
-from rke2_acceptance.components.nodes.listeners import Listeners
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries import json_models
-from rke2_acceptance.queries.commands import RKE2
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.custom_resources import SnapshotFile
-from rke2_acceptance.queries.kube.model import LONG_AGO, decode_page, require_fields
-from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.commands import RKE2
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.json_models import JsonModel, convert_json
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.custom_resources import SnapshotFile
+from rke2_acceptance.cluster.queries.kube.model import LONG_AGO, decode_page, require_fields
+from rke2_acceptance.cluster.queries.log_lines import LogLevel, parse_log_line
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     excerpt,
     parse_stdout,
@@ -33,13 +30,16 @@ from rke2_acceptance.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.etcd.snapshot_files import COMPRESSED_MESSAGE
+from rke2_acceptance.components.nodes.listeners import Listeners
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
     from datetime import datetime
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import CommandResult, Request, Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.requests import CommandResult, Request, Result
 
 RKE2_DATA_DIR: Final = "/var/lib/rancher/rke2"
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult
+from rke2_acceptance.cluster.queries.query import or_unknown
+from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics, Peer
-from rke2_acceptance.queries.host.tcp import TcpResult
-from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.queries.results import Unknown
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.metrics import Metrics
-    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.metrics import Metrics
+    from rke2_acceptance.cluster.queries.query import Query
 
 
 @dataclass(frozen=True, slots=True)

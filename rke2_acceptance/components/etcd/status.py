@@ -10,6 +10,23 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import field
 
+from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.host.partial_results import (
+    list_unknown_reasons,
+    unexpected_result_error,
+)
+from rke2_acceptance.cluster.queries.json_models import Count, JsonModel, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_unique,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.causes import (
     list_alarm_causes,
     list_query_failures,
@@ -24,29 +41,12 @@ from rke2_acceptance.components.etcd.etcdctl import (
 )
 from rke2_acceptance.components.nodes.pins import PIN_CAUSE
 from rke2_acceptance.components.nodes.readiness import check_version_matches_pin
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries import json_models
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
-from rke2_acceptance.queries.host.partial_results import (
-    list_unknown_reasons,
-    unexpected_result_error,
-)
-from rke2_acceptance.queries.json_models import Count, JsonModel, convert_json
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.results import (
-    Unknown,
-    excerpt,
-    parse_stdout,
-    require_executed,
-    require_unique,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 MAX_RAFT_LAG_ENTRIES: Final = 10
 """How many Raft entries a member may lag behind the leader.

@@ -6,16 +6,13 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.commands import TLS
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.host.partial_results import unexpected_result_error
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.commands import TLS
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.host.partial_results import unexpected_result_error
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import (
     ApiGet,
     ConnectionRejected,
     HostCommand,
@@ -23,10 +20,13 @@ from rke2_acceptance.queries.requests import (
     NoResponse,
     Result,
 )
-from rke2_acceptance.queries.results import ParseError, parse_stdout, require_executed
+from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_executed
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 _CURL_NOT_SERVING_REASONS = {
     7: "refused",

@@ -8,27 +8,27 @@ import shlex
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.nodes.listeners import Listeners
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Node, Role
-from rke2_acceptance.queries.commands import RKE2, TLS
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.queries.host.files import read_file_content
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.inventory.cluster import Node, Role
+from rke2_acceptance.cluster.queries.commands import RKE2, TLS
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.host.files import read_file_content
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     parse_stdout,
     require_executed,
     require_success,
 )
-from rke2_acceptance.queries.x509 import Certificate, parse_certificate, parse_certificates
-from rke2_acceptance.transport.adaptation import DATA_DIR
+from rke2_acceptance.cluster.queries.x509 import Certificate, parse_certificate, parse_certificates
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.listeners import Listeners
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.queries.requests import HostCommand, Result
+    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
 
 CA_FILES: Final = tuple(
     f"{name}-ca.crt" for name in ("server", "client", "request-header", "etcd/server", "etcd/peer")

@@ -6,18 +6,17 @@ import hashlib
 import re
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import KUBECTL, TLS
-from rke2_acceptance.queries.host.files import is_file_missing
-from rke2_acceptance.queries.host.partial_results import unexpected_result_error
-from rke2_acceptance.queries.kube import kubectl as kube
-from rke2_acceptance.queries.kube.model import Metadata, parse_object
-from rke2_acceptance.queries.kube.namespaces import NamespaceObject
-from rke2_acceptance.queries.kube.nodes import Nodes, parse_nodes
-from rke2_acceptance.queries.kube.objects import parse_response
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand, KubeGet, Request
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
+from rke2_acceptance.cluster.queries.host.files import is_file_missing
+from rke2_acceptance.cluster.queries.host.partial_results import unexpected_result_error
+from rke2_acceptance.cluster.queries.kube import kubectl as kube
+from rke2_acceptance.cluster.queries.kube.model import Metadata, parse_object
+from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes, parse_nodes
+from rke2_acceptance.cluster.queries.kube.objects import parse_response
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet, Request
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     parse_stdout,
@@ -25,9 +24,10 @@ from rke2_acceptance.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 _PEM_CERTIFICATE_HEADER = "-----BEGIN CERTIFICATE-----"
 _UID_PATTERN = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")

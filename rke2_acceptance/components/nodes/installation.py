@@ -8,6 +8,20 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.commands import RKE2
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.query import Observer, Query, query, run_query
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import is_absolute_path
 from rke2_acceptance.components.nodes.setting_keys import (
@@ -23,24 +37,10 @@ from rke2_acceptance.components.nodes.setting_values import (
 )
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.commands import RKE2
-from rke2_acceptance.queries.findings import Diagnose, Finding
-from rke2_acceptance.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.query import Observer, Query, query, run_query
-from rke2_acceptance.queries.results import (
-    ParseError,
-    parse_stdout,
-    require_executed,
-    require_success,
-)
-from rke2_acceptance.rolls.version import Rke2Version
-from rke2_acceptance.transport.adaptation import DATA_DIR
+from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
 
 TOKEN_PATH: Final = f"{DATA_DIR}/server/token"
 _MANIFESTS: Final = f"{DATA_DIR}/agent/pod-manifests"

@@ -12,27 +12,27 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from msgspec import Meta, field
 
-from rke2_acceptance.drills.units import (
-    RKE2_SERVER_UNIT,
-    build_services_request,
-    parse_server_services,
-)
-from rke2_acceptance.queries.host.partial_results import unexpected_result_error
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, Request, Result
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.host.partial_results import unexpected_result_error
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Request, Result
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     parse_stdout,
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.drills.units import (
+    RKE2_SERVER_UNIT,
+    build_services_request,
+    parse_server_services,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 MAX_ETCD_LOG_BYTES: Final = 8_000_000
 _NO_ENTRIES_LINE = "-- No entries --"

@@ -10,14 +10,10 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.path_lookup import query_paths
-from rke2_acceptance.components.nodes.setting_keys import get_value
-from rke2_acceptance.components.nodes.setting_values import reveal_value
-from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.queries.findings import Finding, Fix, split_into_findings
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, split_into_findings
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -25,12 +21,16 @@ from rke2_acceptance.queries.results import (
     require_known,
     require_success,
 )
+from rke2_acceptance.components.nodes.path_lookup import query_paths
+from rke2_acceptance.components.nodes.setting_keys import get_value
+from rke2_acceptance.components.nodes.setting_values import reveal_value
+from rke2_acceptance.components.nodes.startup import Startup
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rke2_acceptance.inventory.access import Rke2Paths
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.access import Rke2Paths
+    from rke2_acceptance.cluster.inventory.cluster import Node
 
 REPLACE_KILLALL: Final = (
     "replace it with the unchanged bin/rke2-killall.sh from the tarball of RKE2 v1.31.3 or newer"

@@ -11,20 +11,20 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.query import Observer, Query, Uncached, or_unknown, query
-from rke2_acceptance.queries.requests import CommandResult
-from rke2_acceptance.queries.results import ParseError, Unknown
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.requests import HostCommand, Result
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.requests import HostCommand, Result
 
 LOOPBACK: Final = "127.0.0.1"
 ETCD_CLIENT_PORT: Final = 2379

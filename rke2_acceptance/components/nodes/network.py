@@ -7,17 +7,17 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
-from rke2_acceptance.queries.host.partial_results import unexpected_result_error
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand, Request, Result
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.host.partial_results import unexpected_result_error
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     parse_stdout,
     require_executed,
     stderr_reason,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

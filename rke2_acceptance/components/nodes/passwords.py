@@ -8,12 +8,8 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.private_files import PrivateFile
-from rke2_acceptance.components.nodes.setting_keys import is_credential
-from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2_CONFIG
-from rke2_acceptance.queries.secrets import (
+from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
+from rke2_acceptance.cluster.queries.secrets import (
     find_proxy_logins,
     is_proxy_variable,
     register_logins,
@@ -21,6 +17,10 @@ from rke2_acceptance.queries.secrets import (
     register_secret,
     without_traceback,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.private_files import PrivateFile
+from rke2_acceptance.components.nodes.setting_keys import is_credential
+from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

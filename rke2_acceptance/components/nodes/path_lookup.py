@@ -10,24 +10,24 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
+from rke2_acceptance.cluster.inventory.access import Rke2Paths
+from rke2_acceptance.cluster.queries.commands import RKE2
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR, replace_paths
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.startup import Startup, build_startup_request, parse_settings
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.access import Rke2Paths
-from rke2_acceptance.queries.commands import RKE2
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.queries.requests import HostCommand, NoResponse
-from rke2_acceptance.transport.adaptation import DATA_DIR, replace_paths
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.prefetch import BatchClient
+    from rke2_acceptance.cluster.queries.query import Query
+    from rke2_acceptance.cluster.queries.requests import Client, Request, Result
     from rke2_acceptance.components.nodes.startup import UnitSettings
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.prefetch import BatchClient
-    from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.queries.requests import Client, Request, Result
 
 _DEFAULT_PATH: Final = re.compile(rf"{RKE2}|{DATA_DIR}(?![\w-])")
 _SAFE_PATH: Final = re.compile(r"/[\w./@+-]+")

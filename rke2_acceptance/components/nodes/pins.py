@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from rke2_acceptance.queries.findings import Fix
+from rke2_acceptance.cluster.queries.findings import Fix
 
 PIN_CAUSE: Final = "the versions differ from the inventory's"
 

@@ -7,21 +7,21 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import require_success
-from rke2_acceptance.queries.secrets import without_traceback
-from rke2_acceptance.transport.adaptation import remove_sudo
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import require_success
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.cluster.transport.adaptation import remove_sudo
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.requests import Result
 
 MAX_FILE_BYTES: Final = 256 * 1024
 MAX_PATH_LENGTH: Final = 200

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.inventory.parts import Part
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.kube.workloads import Workload
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.kube.workloads import Workload
 
 NAMESPACE: Final = "cattle-system"
 CLUSTER_AGENT: Final = f"{NAMESPACE}/cattle-cluster-agent"

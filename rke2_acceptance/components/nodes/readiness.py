@@ -23,12 +23,10 @@ from functools import partial
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import format_times, sanitize
-from rke2_acceptance.queries.commands import RKE2_CONFIG
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -37,11 +35,11 @@ from rke2_acceptance.queries.findings import (
     ProvisionalFinding,
     combine_findings,
 )
-from rke2_acceptance.queries.host import clocks
-from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.model import parse_object, parse_unique_list
-from rke2_acceptance.queries.kube.nodes import (
+from rke2_acceptance.cluster.queries.host import clocks
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.model import parse_object, parse_unique_list
+from rke2_acceptance.cluster.queries.kube.nodes import (
     NodeLease,
     RegisteredNode,
     build_node_list_request,
@@ -49,17 +47,24 @@ from rke2_acceptance.queries.kube.nodes import (
     parse_node,
     parse_nodes,
 )
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.queries.results import ReadInterval, Unknown, excerpt, get_read_interval
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.results import (
+    ReadInterval,
+    Unknown,
+    excerpt,
+    get_read_interval,
+)
+from rke2_acceptance.common.messages.text import format_times, sanitize
+from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.inventory.limits import Limits
-    from rke2_acceptance.queries.host.clocks import Skew
-    from rke2_acceptance.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.limits import Limits
+    from rke2_acceptance.cluster.queries.host.clocks import Skew
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
 CILIUM_NOT_READY_TAINT: Final = "node.cilium.io/agent-not-ready"
 NOT_READY_TAINTS: Final = (

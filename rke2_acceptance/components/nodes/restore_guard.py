@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE, Startup
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
 
 FOLLOW_THE_RESTORE: Final = (
     "start and stop nothing by hand, and see `rke2-acceptance restore status`"

@@ -6,6 +6,30 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, TypeVar
 
+from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+)
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.cluster.queries.host.files import FileStat
+from rke2_acceptance.cluster.queries.host.partial_results import (
+    list_unknown_reasons,
+    unexpected_result_error,
+)
+from rke2_acceptance.cluster.queries.host.units import Unit, build_server_unit_request, read_unit
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    require_executed,
+    value_or_unknown,
+)
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     RETAINED_CONFIG_KEYS,
@@ -13,29 +37,11 @@ from rke2_acceptance.components.nodes.rke2_config import (
 from rke2_acceptance.components.nodes.setting_keys import FORMS, ConfigValues, Form
 from rke2_acceptance.components.nodes.setting_values import describe_setting, reveal_value
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.findings.causes import Cause
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.commands import RKE2_CONFIG
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.host import files
-from rke2_acceptance.queries.host.files import FileStat
-from rke2_acceptance.queries.host.partial_results import (
-    list_unknown_reasons,
-    unexpected_result_error,
-)
-from rke2_acceptance.queries.host.units import Unit, build_server_unit_request, read_unit
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.results import (
-    Unknown,
-    require_executed,
-    value_or_unknown,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 T = TypeVar("T")
 _EXPECTED_CONFIG_DIRECTORY = FileStat(0o750, "root", "root", "directory")

@@ -7,6 +7,10 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
+from rke2_acceptance.cluster.queries.kube.nodes import SETTINGS_BY_VARIABLE
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.passwords import (
     register_passwords_by_line,
     register_variable_passwords,
@@ -19,10 +23,6 @@ from rke2_acceptance.components.nodes.setting_keys import (
 )
 from rke2_acceptance.components.nodes.setting_values import WORDS, reduce_settings, reduce_value
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2_CONFIG
-from rke2_acceptance.queries.kube.nodes import SETTINGS_BY_VARIABLE
-from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -7,9 +7,9 @@ from enum import Enum, auto
 from functools import cache
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rke2_acceptance.inventory.cluster import Node, Role
-from rke2_acceptance.queries.kube.nodes import SETTINGS_BY_SHORT_FLAG
-from rke2_acceptance.queries.secrets import is_secret_name
+from rke2_acceptance.cluster.inventory.cluster import Node, Role
+from rke2_acceptance.cluster.queries.kube.nodes import SETTINGS_BY_SHORT_FLAG
+from rke2_acceptance.cluster.queries.secrets import is_secret_name
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

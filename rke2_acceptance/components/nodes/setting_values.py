@@ -15,11 +15,15 @@ from dataclasses import dataclass, field
 from ipaddress import ip_interface
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.queries.secrets import (
+    register_logins,
+    register_password,
+    register_secret,
+)
+from rke2_acceptance.common.messages.plain_values import ORDINARY_NAME
 from rke2_acceptance.components.nodes.private_files import is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, FORMS, Form, is_credential
-from rke2_acceptance.messages.plain_values import ORDINARY_NAME
-from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.queries.secrets import register_logins, register_password, register_secret
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TypeVar
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 T = TypeVar("T")
 

@@ -10,6 +10,25 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Fix,
+    Level,
+    split_into_findings,
+)
+from rke2_acceptance.cluster.queries.host.files import parse_path_list
+from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import ParseError, excerpt, require_success
+from rke2_acceptance.cluster.queries.secrets import (
+    is_proxy_variable,
+    split_proxy,
+    without_traceback,
+)
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH, register_registry_passwords
 from rke2_acceptance.components.nodes.private_files import (
     MAX_PATH_LENGTH,
@@ -39,22 +58,13 @@ from rke2_acceptance.components.nodes.unit_file import (
     split_words,
 )
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level, split_into_findings
-from rke2_acceptance.queries.host.files import parse_path_list
-from rke2_acceptance.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, excerpt, require_success
-from rke2_acceptance.queries.secrets import is_proxy_variable, split_proxy, without_traceback
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.requests import HostCommand
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import HostCommand
 
 RESTORE_GUARD_FILE: Final = "91-rke2-restore.conf"
 """The drop-in with which a gated restore keeps RKE2 from starting out of turn."""

@@ -6,6 +6,13 @@ from collections import Counter
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.json_models import as_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.results import Unknown, parse_stdout, require_success
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles, is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import (
@@ -15,19 +22,12 @@ from rke2_acceptance.components.nodes.setting_values import (
     reveal_value,
 )
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding
-from rke2_acceptance.queries.json_models import as_json
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.results import Unknown, parse_stdout, require_success
-from rke2_acceptance.queries.secrets import without_traceback
-from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Node
 
 
 class Tokens(Observer):

@@ -6,9 +6,9 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.components.nodes.private_files import PrivateFile, sort_drop_ins
-from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

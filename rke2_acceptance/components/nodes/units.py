@@ -6,10 +6,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.assertions import explain_failure
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.queries.assertions import explain_failure
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -19,17 +17,19 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
     require_no_findings,
 )
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.queries.host.units import Unit, Units, format_unit_hint
-from rke2_acceptance.queries.polling import WaitPolicy, check_consistently
+from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.host.units import Unit, Units, format_unit_hint
+from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_consistently
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.inventory.limits import Limits
-    from rke2_acceptance.queries.query import BoundQueryMethod
-    from rke2_acceptance.queries.results import Unknown
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.limits import Limits
+    from rke2_acceptance.cluster.queries.query import BoundQueryMethod
+    from rke2_acceptance.cluster.queries.results import Unknown
 
 
 def check_unit_running(unit: Unit, host: str) -> Findings:

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import yaml
 
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.secrets import without_traceback
-from rke2_acceptance.workstation.yaml_loader import FastSafeLoader
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

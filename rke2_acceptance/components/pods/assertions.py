@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.findings import require_no_findings
+from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.components.pods.system_components import (
     check_one_ready_pod_on_each,
     check_pods_on_inventory_nodes,
     check_pods_ready,
     format_pod_state,
 )
-from rke2_acceptance.queries.findings import require_no_findings
-from rke2_acceptance.queries.kube.pods import parse_selected_pods
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from kubernetes.client import V1Pod
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.pods import Pod
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 
 def assert_pods_ready(pods: Iterable[V1Pod], name: str) -> None:

@@ -12,15 +12,15 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries import json_models
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
-from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, Unknown, excerpt
+from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 KUBERNETES_SERVICE: Final = "kubernetes.default.svc.cluster.local"
 KUBERNETES_SERVICE_SHORT: Final = "kubernetes.default"

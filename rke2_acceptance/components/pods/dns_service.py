@@ -6,15 +6,15 @@ from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.cluster.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
-    from rke2_acceptance.inventory.access import IpAddress
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.kube.services import Service
+    from rke2_acceptance.cluster.inventory.access import IpAddress
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.kube.services import Service
 
 DNS_PORT: Final = 53
 # Without `cluster-dns`, RKE2 uses the tenth address of each range of Services.

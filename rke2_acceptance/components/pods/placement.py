@@ -5,16 +5,16 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.inventory.parts import Cni
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
-from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.cluster.inventory.parts import Cni
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.inventory.cluster import Cluster, Label, Node
-    from rke2_acceptance.queries.kube.nodes import NodeList
-    from rke2_acceptance.queries.kube.pods import Pod, PodList
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
+    from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.queries.kube.pods import Pod, PodList
 
 # Calico's Deployments tolerate the taints of servers, because the pod network depends on them.
 _CALICO_NAMESPACES = frozenset({"calico-system", "tigera-operator"})

@@ -11,19 +11,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Wait
+from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet, DaemonSets
+from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_eventually
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.components.nodes.readiness import check_version_matches_pin
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE, Components
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
-from rke2_acceptance.queries.kube.workloads import DaemonSet, DaemonSets
-from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.kube.pods import PodList
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,17 +9,17 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.inventory.cluster import Cluster, Label, Node
-from rke2_acceptance.messages.text import format_count, sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.pods import PodList, parse_selected_pods
-from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.common.messages.text import format_count, sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from rke2_acceptance.queries.kube.pods import Pod
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
 
 _MAX_TEXT_LENGTH: Final = 80
 

@@ -10,6 +10,26 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+)
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.cluster.queries.host.files import FileStat, quote_path
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand, Result
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.components.preconditions.ssh_jump import (
@@ -17,25 +37,11 @@ from rke2_acceptance.components.preconditions.ssh_jump import (
     parse_jump_host,
     query_effective_ssh_arguments,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.host import files
-from rke2_acceptance.queries.host.files import FileStat, quote_path
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import WORKSTATION, HostCommand, Result
-from rke2_acceptance.queries.results import (
-    ParseError,
-    excerpt,
-    parse_stdout,
-    require_executed,
-    require_success,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 Variables = dict[str, Any]
 _ALL_GROUP: Final = "all"

@@ -13,13 +13,9 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from rke2_acceptance.components.nodes.pins import format_pin_hint
-from rke2_acceptance.components.preconditions import checkouts
-from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries import commands
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.queries import commands
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -27,15 +23,19 @@ from rke2_acceptance.queries.findings import (
     check_all,
     combine_findings,
 )
-from rke2_acceptance.queries.host import files
-from rke2_acceptance.queries.host.files import parse_sha256sum, quote_path
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.queries.host.units import format_unit_hint
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.nodes import NodeList, build_node_list_request, parse_nodes
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import WORKSTATION, CommandResult, HostCommand, Result
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.cluster.queries.host.files import parse_sha256sum, quote_path
+from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.nodes import (
+    NodeList,
+    build_node_list_request,
+    parse_nodes,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, CommandResult, HostCommand, Result
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -47,14 +47,18 @@ from rke2_acceptance.queries.results import (
     require_success,
     value_or_unknown,
 )
-from rke2_acceptance.transport.errors import TransportError
-from rke2_acceptance.transport.kube import bastion_kubeconfig, kubeconfig
+from rke2_acceptance.cluster.transport.errors import TransportError
+from rke2_acceptance.cluster.transport.kube import bastion_kubeconfig, kubeconfig
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.pins import format_pin_hint
+from rke2_acceptance.components.preconditions import checkouts
+from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.components.preconditions.checkouts import Checkout, NoCheckout
-    from rke2_acceptance.inventory.cluster import Cluster
 
 # Each pattern matches the first line of a tool's output, and leaves out the build metadata.
 _VERSION_PATTERNS: Final = {

@@ -10,12 +10,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.preconditions.finding_helpers import (
-    build_missing_setting_finding,
-    truncate_detail_lines,
-)
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -23,8 +18,8 @@ from rke2_acceptance.queries.findings import (
     check_all,
     combine_findings,
 )
-from rke2_acceptance.queries.host.files import quote_path
-from rke2_acceptance.queries.host.git import (
+from rke2_acceptance.cluster.queries.host.files import quote_path
+from rke2_acceptance.cluster.queries.host.git import (
     build_git_command,
     parse_commit_id,
     parse_git_boolean,
@@ -32,10 +27,13 @@ from rke2_acceptance.queries.host.git import (
     parse_hidden_paths,
     parse_work_tree_prefix,
 )
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import WORKSTATION
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.host.partial_results import (
+    list_unknown_reasons,
+    parse_or_unknown,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -47,10 +45,15 @@ from rke2_acceptance.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.preconditions.finding_helpers import (
+    build_missing_setting_finding,
+    truncate_detail_lines,
+)
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
 
 # The reviewed branch as last fetched. The full name keeps a branch or tag from shadowing it.
 REVIEWED_REF = "refs/remotes/origin/main"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _MAX_DETAIL_LINES = 5
 

@@ -9,28 +9,28 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import yaml
 
-from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.document import YAML_ERRORS
-from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.host.files import quote_path
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.inventory.document import YAML_ERRORS
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, combine_findings
+from rke2_acceptance.cluster.queries.host.files import quote_path
+from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
     parse_stdout,
     require_success,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.settings import require_setting
+from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from ipaddress import IPv4Network
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 VariableValue: TypeAlias = "str | tuple[str, ...]"
 """The literal value of a variable: a string or a list of strings."""

@@ -17,18 +17,15 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.components.nodes import identity
-from rke2_acceptance.components.preconditions.finding_helpers import truncate_detail_lines
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, check_all
-from rke2_acceptance.queries.host import clocks, units
-from rke2_acceptance.queries.host.files import is_file_missing
-from rke2_acceptance.queries.host.partial_results import parse_or_unknown
-from rke2_acceptance.queries.kube.model import parse_object
-from rke2_acceptance.queries.kube.namespaces import NamespaceObject
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, check_all
+from rke2_acceptance.cluster.queries.host import clocks, units
+from rke2_acceptance.cluster.queries.host.files import is_file_missing
+from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -39,14 +36,17 @@ from rke2_acceptance.queries.results import (
     require_unique,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes import identity
+from rke2_acceptance.components.preconditions.finding_helpers import truncate_detail_lines
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster, Limits, ProxmoxNode, Vm
-    from rke2_acceptance.queries.host.clocks import Skew
-    from rke2_acceptance.queries.requests import CommandResult, Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits, ProxmoxNode, Vm
+    from rke2_acceptance.cluster.queries.host.clocks import Skew
+    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+    from rke2_acceptance.common.findings.attestations import Attestation
 
 SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"
 _ATTEST_HINT = "if the lead accepts that, remove `proxmox` from the inventory and attest the VMs"

@@ -10,13 +10,13 @@ import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.queries.requests import WORKSTATION, CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, CommandResult, HostCommand
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.query import Query
 
 # The options of ssh(1) that take a value.
 _OPTIONS_WITH_VALUE: Final = frozenset("BbcDEeFIiJLlmOopPQRSWw")

@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
-from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.host import files
-from rke2_acceptance.queries.host.files import FileStat, quote_path
-from rke2_acceptance.queries.host.git import build_git_command, parse_git_boolean
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import WORKSTATION, CommandResult, Result
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, combine_findings
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.cluster.queries.host.files import FileStat, quote_path
+from rke2_acceptance.cluster.queries.host.git import build_git_command, parse_git_boolean
+from rke2_acceptance.cluster.queries.host.partial_results import (
+    list_unknown_reasons,
+    parse_or_unknown,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, CommandResult, Result
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -27,6 +27,9 @@ from rke2_acceptance.queries.results import (
     stderr_reason,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
+from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -5,22 +5,22 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Findings, check_all, combine_findings
+from rke2_acceptance.cluster.queries.host.files import quote_path
+from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION
+from rke2_acceptance.cluster.queries.results import Unknown, require_success
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.bastion import (
     ToolVersion,
     check_tool_version,
     query_tool_version,
 )
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Findings, check_all, combine_findings
-from rke2_acceptance.queries.host.files import quote_path
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import WORKSTATION
-from rke2_acceptance.queries.results import Unknown, require_success
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 ANSIBLE_PACKAGE: Final = "ansible-core"
 

@@ -21,39 +21,39 @@ from enum import StrEnum
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.kube import kubectl as kube
+from rke2_acceptance.cluster.queries.ownership import (
+    RUN_LABEL_KEY,
+    build_ownership_labels,
+    format_run_scoped_name,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
+from rke2_acceptance.cluster.queries.requests import Client, HostCommand
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.etcdctl import DEFAULT_ENDPOINT, format_endpoint_option
 from rke2_acceptance.components.nodes.listeners import (
     ETCD_CLIENT_PORT,
     Listeners,
     has_connection_error,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries import json_models
-from rke2_acceptance.queries.commands import KUBECTL, TLS
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.kube import kubectl as kube
-from rke2_acceptance.queries.ownership import (
-    RUN_LABEL_KEY,
-    build_ownership_labels,
-    format_run_scoped_name,
-)
-from rke2_acceptance.queries.query import Observer, Query, Uncached, query
-from rke2_acceptance.queries.requests import Client, HostCommand
-from rke2_acceptance.queries.results import (
-    ParseError,
-    parse_stdout,
-    require_executed,
-    require_success,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
     from datetime import datetime
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.drills.read_only_context import StepLogger
-    from rke2_acceptance.inventory.cluster import Cluster
 
 PASSED_AT_KEY: Final = "clock"
 """The log key for when a passing check (i) finished, in Unix time."""

@@ -12,6 +12,21 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+    format_findings,
+)
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.query import DryRunClient
+from rke2_acceptance.cluster.queries.requests import Client, HostCommand, Result
+from rke2_acceptance.cluster.queries.results import parse_stdout, require_executed, require_success
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 from rke2_acceptance.components.secrets.at_rest import (
     SecretRef,
@@ -26,26 +41,11 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
 )
 from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import (
-    Finding,
-    Findings,
-    Fix,
-    combine_findings,
-    format_findings,
-)
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.query import DryRunClient
-from rke2_acceptance.queries.requests import Client, HostCommand, Result
-from rke2_acceptance.queries.results import parse_stdout, require_executed, require_success
-from rke2_acceptance.workstation.installation import COMMAND
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 CLEANUP_STOP_STEP: Final = "CLEANUP STOP"
 """The step name of CLEANUP STOP records in the apply log."""

@@ -15,6 +15,18 @@ from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.milestones import SETTLED
+from rke2_acceptance.cluster.queries.query import NotQueried
+from rke2_acceptance.cluster.queries.requests import (
+    KUBERNETES,
+    HttpResponse,
+    KubeChange,
+    Result,
+    format_kube_request,
+)
+from rke2_acceptance.cluster.queries.results import Unknown, value_or_unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.secrets.at_rest import (
     SecretRef,
     SecretsAtRest,
@@ -40,28 +52,16 @@ from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.notes import format_notes
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.milestones import SETTLED
-from rke2_acceptance.queries.query import NotQueried
-from rke2_acceptance.queries.requests import (
-    KUBERNETES,
-    HttpResponse,
-    KubeChange,
-    Result,
-    format_kube_request,
-)
-from rke2_acceptance.queries.results import Unknown, value_or_unknown
-from rke2_acceptance.sandbox.manifests import describe_change_failure
+from rke2_acceptance.drills.sandbox.manifests import describe_change_failure
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from contextlib import AbstractContextManager
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.drills.plan import PlanningClient
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Client
 
 _DELETE_STEP = "delete an exposed Secret"
 _ACCEPTED_HTTP_STATUSES = frozenset({200, 202})

@@ -14,10 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import field
 
-from rke2_acceptance.components.nodes.listeners import Listeners
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.queries.commands import RKE2
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -26,12 +24,16 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
     format_findings,
 )
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.kube import kubectl as kube
-from rke2_acceptance.queries.kube.nodes import NodeList, build_kubectl_nodes_requests, parse_nodes
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.kube import kubectl as kube
+from rke2_acceptance.cluster.queries.kube.nodes import (
+    NodeList,
+    build_kubectl_nodes_requests,
+    parse_nodes,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -40,13 +42,15 @@ from rke2_acceptance.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.listeners import Listeners
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits, Node
+    from rke2_acceptance.cluster.queries.requests import Result
     from rke2_acceptance.components.nodes.rke2 import AppliedServers
-    from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
-    from rke2_acceptance.queries.requests import Result
 
 CONFIG_HASH_ANNOTATION: Final = "rke2.io/encryption-config-hash"
 STABLE_ROTATION_STAGES: Final = frozenset({"start", "reencrypt_finished"})

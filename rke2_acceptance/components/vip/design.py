@@ -5,6 +5,13 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt, stderr_reason
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.vip.keepalived import (
     InstalledCheckScript,
@@ -14,19 +21,12 @@ from rke2_acceptance.components.vip.keepalived import (
     is_safe_to_run_as_root,
 )
 from rke2_acceptance.components.vip.keepalived_config import KeepalivedConfig, VrrpInstance
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.queries.host.units import format_unit_hint
-from rke2_acceptance.queries.requests import CommandResult
-from rke2_acceptance.queries.results import Unknown, excerpt, stderr_reason
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Network, Node
     from rke2_acceptance.components.nodes.api import Readyz
-    from rke2_acceptance.inventory.cluster import Cluster, Network, Node
 
 _LOCALHOST_PATTERN = r"(?:127\.0\.0\.1|localhost)"
 _VARIABLE_ASSIGNMENT = re.compile(

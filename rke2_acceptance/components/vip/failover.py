@@ -4,6 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.drill_targets import (
+    find_failover_refusal,
+    find_reason_not_to_move_vip,
+)
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, check_all
+from rke2_acceptance.cluster.queries.host.units import Units
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.network import Network, check_no_packet_loss
 from rke2_acceptance.components.vip.vip import Vip, format_vip_locations
@@ -13,23 +21,15 @@ from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import KEEPALIVED_UNIT
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.drill_targets import (
-    find_failover_refusal,
-    find_reason_not_to_move_vip,
-)
-from rke2_acceptance.queries.findings import Diagnose, Finding, check_all
-from rke2_acceptance.queries.host.units import Units
-from rke2_acceptance.queries.results import Unknown
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.findings import Findings
     from rke2_acceptance.components.vip.vip import VipStatus
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.undo import Undo
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.findings import Findings
 
 
 class VipFailover(Drill):

@@ -8,6 +8,20 @@ import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.commands import KEEPALIVED_CONF
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.cluster.queries.host.partial_results import unexpected_result_error
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    Unknown,
+    require_executed,
+    require_success,
+    value_or_unknown,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.api import (
     Readyz,
     build_local_readyz_command,
@@ -21,23 +35,9 @@ from rke2_acceptance.components.vip.keepalived_config import (
     parse_config_statements,
     parse_keepalived_config,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import KEEPALIVED_CONF
-from rke2_acceptance.queries.findings import Diagnose, Finding
-from rke2_acceptance.queries.host import files
-from rke2_acceptance.queries.host.partial_results import unexpected_result_error
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
-from rke2_acceptance.queries.results import (
-    ParseError,
-    Unknown,
-    require_executed,
-    require_success,
-    value_or_unknown,
-)
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _DEFAULT_USER = "keepalived_script"
 _GLOB_CHARACTERS = set("*?[{")

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.cluster.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -8,32 +8,38 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from msgspec import Meta
 
-from rke2_acceptance.components.nodes.api import (
-    Readyz,
-    build_local_readyz_command,
-    read_local_readyz,
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Wait,
+    combine_findings,
 )
-from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
-from rke2_acceptance.findings.causes import Cause
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.queries.host.units import format_unit_hint
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.polling import WaitPolicy, check_consistently
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_consistently
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     parse_stdout,
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.nodes.api import (
+    Readyz,
+    build_local_readyz_command,
+    read_local_readyz,
+)
+from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _CHECK_VRRP = (
     "if it is dead on one, that VIP is the stale one\n"

@@ -5,26 +5,26 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.host.files import FileStat, read_file_stat
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.readiness import (
     build_unregistered_finding,
     check_node_matches_inventory,
 )
 from rke2_acceptance.components.nodes.setting_values import describe_setting
 from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
-from rke2_acceptance.queries.host.files import FileStat, read_file_stat
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from kubernetes.client import V1Taint
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node, Taint
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.inventory.cluster import Cluster, Node, Taint
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 KUBELET_KUBECONFIG_PATH: Final = "/var/lib/rancher/rke2/agent/kubelet.kubeconfig"
 _MAX_TEXT_LENGTH: Final = 80

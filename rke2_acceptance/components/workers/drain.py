@@ -6,6 +6,17 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, by_request, query
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.components.nodes.journal import read_journal
 from rke2_acceptance.components.workers.agents import build_node_finding
 from rke2_acceptance.drills.units import (
@@ -14,18 +25,13 @@ from rke2_acceptance.drills.units import (
     build_transient_unit_request,
     read_transient_unit,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_first_names, sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.query import Observer, Query, by_request, query
-from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.kube.pods import Pod
-    from rke2_acceptance.queries.kube.workloads import Budget, Workload
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
+    from rke2_acceptance.cluster.queries.kube.workloads import Budget, Workload
 
 _MAX_LISTED_PODS: Final = 3
 _MAX_TEXT_LENGTH: Final = 160

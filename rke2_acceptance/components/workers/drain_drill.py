@@ -7,6 +7,22 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from rke2_acceptance.cluster.inventory.drill_targets import find_drain_refusal, list_workload_nodes
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.commands import UNIT_KUBECTL
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    check_all,
+    format_findings,
+)
+from rke2_acceptance.cluster.queries.kube.workloads import Budgets, Controllers
+from rke2_acceptance.cluster.queries.milestones import DRAINING
+from rke2_acceptance.cluster.queries.polling import Deadline
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
 from rke2_acceptance.components.workers.drain import (
     DrainRun,
@@ -30,29 +46,13 @@ from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step, StepMode, format_step_unit_glob
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.drills.units import UnitProgress
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.drill_targets import find_drain_refusal, list_workload_nodes
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.commands import UNIT_KUBECTL
-from rke2_acceptance.queries.findings import (
-    Diagnose,
-    Finding,
-    Findings,
-    Fix,
-    check_all,
-    format_findings,
-)
-from rke2_acceptance.queries.kube.workloads import Budgets, Controllers
-from rke2_acceptance.queries.milestones import DRAINING
-from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.pods import Pod
 
 _MAX_LOGGED_LINES = 400
 _IN_PROGRESS_STATES = frozenset({UnitProgress.WAITING, UnitProgress.RUNNING})

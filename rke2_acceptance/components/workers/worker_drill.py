@@ -5,6 +5,17 @@ from __future__ import annotations
 from abc import abstractmethod
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Findings,
+    Fix,
+    check_all,
+    require_no_findings,
+)
+from rke2_acceptance.cluster.queries.host.units import Units
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.nodes.readiness import (
     NodeHeartbeat,
@@ -21,19 +32,14 @@ from rke2_acceptance.components.pods.system_components import (
 from rke2_acceptance.components.workers.agents import build_node_finding, check_node_untainted
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import Drill
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import Finding, Findings, Fix, check_all, require_no_findings
-from rke2_acceptance.queries.host.units import Units
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.kube.pods import Pods
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.drills.availability.gaps import AllowedGap
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 UNSCHEDULABLE_TAINT: Final = "node.kubernetes.io/unschedulable"
 

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.transport import routes
+from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.drills.availability.sampler import (
     BastionProbe,
     Sampler,
@@ -19,14 +21,12 @@ from rke2_acceptance.drills.availability.samples import (
     SampleState,
     SampleTarget,
 )
-from rke2_acceptance.transport import routes
-from rke2_acceptance.transport.errors import TransportError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
     from rke2_acceptance.drills.availability.sampler import Probe
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 _REPEAT_SECONDS: Final = 60.0
 """How often an unchanged state is logged again, which bounds what a killed run leaves unknown."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, TypeAlias
 
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed

@@ -6,7 +6,7 @@ import asyncio
 import socket
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.access import Endpoint
+from rke2_acceptance.cluster.inventory.access import Endpoint
 from rke2_acceptance.lab.model.provision import render_admin_kubeconfig
 from rke2_acceptance.lab.model.world import API_PORT, TcpOutcome
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import has_labels
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, has_labels, is_terminating
 from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster import controllers, disruption, kubelet, nodes, scheduler

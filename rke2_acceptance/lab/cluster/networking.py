@@ -7,7 +7,7 @@ from datetime import datetime
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
 from rke2_acceptance.lab.api.selectors import matches_label_selector
 from rke2_acceptance.lab.cluster.images import find_image

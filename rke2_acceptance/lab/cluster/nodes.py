@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import (
     CNI_NOT_INITIALIZED_MESSAGE,
     NO_PRESSURE_CONDITIONS,

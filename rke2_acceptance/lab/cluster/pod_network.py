@@ -2,7 +2,7 @@
 
 from ipaddress import ip_network
 
-from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster import cni, pod_status

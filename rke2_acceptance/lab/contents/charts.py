@@ -6,7 +6,7 @@ from datetime import datetime
 from ipaddress import ip_network
 from typing import Final
 
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.objects import KubeObject, build_object, format_timestamp
 from rke2_acceptance.lab.components.preconditions.bastion_state import HelmRelease
 from rke2_acceptance.lab.model.layout import (

@@ -3,7 +3,7 @@
 import json
 from datetime import datetime
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.rancher import system_agent

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import cni

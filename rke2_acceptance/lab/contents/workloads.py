@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final
 
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.objects import CONTROL_PLANE_ROLE_KEY, ETCD_ROLE_KEY
 from rke2_acceptance.lab.cluster import cni
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS

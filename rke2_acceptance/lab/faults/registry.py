@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.model.layout import MachineRole
 from rke2_acceptance.lab.replies import CutLocation
 

@@ -10,9 +10,9 @@ from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.access import Endpoint, Login, Rke2Paths
-from rke2_acceptance.inventory.cluster import Ceph, Cluster, Keepalived, Node, Role, Vm
-from rke2_acceptance.inventory.parts import DEFAULT_PARTS, LISTED_PARTS, Cni, Part
+from rke2_acceptance.cluster.inventory.access import Endpoint, Login, Rke2Paths
+from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Keepalived, Node, Role, Vm
+from rke2_acceptance.cluster.inventory.parts import DEFAULT_PARTS, LISTED_PARTS, Cni, Part
 from rke2_acceptance.lab.model.versions import get_bundled_etcd_version
 
 if TYPE_CHECKING:

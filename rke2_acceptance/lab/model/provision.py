@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from functools import partial
 
-from rke2_acceptance.inventory.access import Endpoint, Rke2Paths
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.access import Endpoint, Rke2Paths
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.components.ceph.tools import render_proc_netstat
 from rke2_acceptance.lab.components.network.bursts import add_counters
 from rke2_acceptance.lab.components.nodes import layers

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Layout
 

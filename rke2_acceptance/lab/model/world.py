@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.cluster import networking
 from rke2_acceptance.lab.cluster.containers import ContainerRuntime
 from rke2_acceptance.lab.components.argocd.state import ArgoCdState

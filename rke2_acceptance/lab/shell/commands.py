@@ -5,19 +5,19 @@ import shlex
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
-from rke2_acceptance.lab.command_log import CommandLog
-from rke2_acceptance.lab.model.host import Host
-from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.replies import CannedReply
-from rke2_acceptance.lab.shell.interpreter import Shell
-from rke2_acceptance.lab.shell.streams import Stdin, Streams
-from rke2_acceptance.queries.preamble import (
+from rke2_acceptance.cluster.queries.preamble import (
     BUNDLED_COMMAND_SUFFIX,
     COMMAND_PREAMBLE,
     EXIT_STATUS_MARKER,
     SUDO_CHECK,
     SUDO_WITH_PROMPT,
 )
+from rke2_acceptance.lab.command_log import CommandLog
+from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.replies import CannedReply
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import Stdin, Streams
 
 _INTERNAL_ERROR_EXIT_CODE = 70
 _SUDO_ATTEMPTS = 3

@@ -12,6 +12,12 @@ import socket
 from contextlib import suppress
 from typing import TYPE_CHECKING, cast
 
+from rke2_acceptance.cluster.queries.preamble import (
+    RELAY_COMMAND,
+    RELAY_CONNECTED_MARKER,
+    RELAY_LOCAL_ADDRESS_STATUS,
+    RELAY_STARTED_MARKER,
+)
 from rke2_acceptance.lab.model.host import LinkState, SshdState
 from rke2_acceptance.lab.model.world import API_PORT, TcpOutcome, WorldProvider
 from rke2_acceptance.lab.replies import CutLocation
@@ -20,12 +26,6 @@ from rke2_acceptance.lab.shell.streams import Stdin
 from rke2_acceptance.lab.ssh.client_files import derive_ssh_key_pair
 from rke2_acceptance.lab.ssh.sshlib import asyncssh
 from rke2_acceptance.lab.tools.network import list_host_addresses
-from rke2_acceptance.queries.preamble import (
-    RELAY_COMMAND,
-    RELAY_CONNECTED_MARKER,
-    RELAY_LOCAL_ADDRESS_STATUS,
-    RELAY_STARTED_MARKER,
-)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine

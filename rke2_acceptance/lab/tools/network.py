@@ -4,7 +4,7 @@ import asyncio
 from ipaddress import ip_interface
 from typing import Any
 
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.cluster.networking import find_pod_by_address
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
 from rke2_acceptance.lab.components.network.state import POD_MTU

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import Gate, get_rules, list_phase_gates, list_steps
-from rke2_acceptance.inventory import document, values
+from rke2_acceptance.cluster.inventory import document, values
+from rke2_acceptance.procedures.gates import Gate, get_rules, list_phase_gates, list_steps
 from rke2_acceptance.session.arguments.parsing import (
     clean_option_text,
     parse_required_text,
@@ -23,8 +23,8 @@ from rke2_acceptance.session.order.attesting import create_statement
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.procedure.gate import Step
+    from rke2_acceptance.common.findings.attestations import Attestation
+    from rke2_acceptance.procedures.model.gate import Step
 
 NOT_DONE: Final = "not done"
 _PLACEHOLDERS: Final = ("name", "reason", "where", "where it is written down")

@@ -9,9 +9,13 @@ from typing import Final
 
 import pytest
 
-from rke2_acceptance.procedure.run_kinds import RUN_KINDS
+from rke2_acceptance.common.workstation.installation import (
+    COMMAND_NAME,
+    SUITE_DIR,
+    find_project_root,
+)
+from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS
 from rke2_acceptance.session.rolls.options import parse_marker
-from rke2_acceptance.workstation.installation import COMMAND_NAME, SUITE_DIR, find_project_root
 
 DEFAULT_INVENTORY: Final = Path("inventories/default.yaml")
 NO_INVENTORY_MESSAGE: Final = (

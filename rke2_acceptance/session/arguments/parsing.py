@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import list_gates
-from rke2_acceptance.messages.text import find_similar
+from rke2_acceptance.common.messages.text import find_similar
+from rke2_acceptance.procedures.gates import list_gates
 
 if TYPE_CHECKING:
     import argparse
@@ -30,8 +30,8 @@ def clean_option_text(value: str, option_name: str) -> str:
 
     The error message shows rejected text only in redacted and escaped form.
     """
-    from rke2_acceptance.applylog.escaping import escape_invisible, to_single_line
-    from rke2_acceptance.applylog.redaction.redact import redact
+    from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
+    from rke2_acceptance.records.applylog.redaction.redact import redact
 
     text = " ".join(value.split())
     prefix = f'{option_name}: "{to_single_line(redact(text))[:80]}"'

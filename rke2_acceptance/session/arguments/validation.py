@@ -9,9 +9,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.gates import list_gates
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.procedure.run_kinds import list_selected_kinds, list_shared_options
+from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.common.workstation.secret_files import (
+    SECRET_FILE_OPTIONS,
+    check_secret_file_option,
+)
+from rke2_acceptance.procedures.gates import list_gates
+from rke2_acceptance.procedures.model.run_kinds import list_selected_kinds, list_shared_options
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import OPTIONS, add_prefixes
 from rke2_acceptance.session.arguments.parsing import (
@@ -20,8 +25,6 @@ from rke2_acceptance.session.arguments.parsing import (
     parse_gate_ids,
 )
 from rke2_acceptance.session.order.attesting import parse_attest_options
-from rke2_acceptance.workstation.installation import COMMAND_NAME
-from rke2_acceptance.workstation.secret_files import SECRET_FILE_OPTIONS, check_secret_file_option
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,25 +11,25 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.queries.milestones import FAULT_CONFIRMED, LOCKING
-from rke2_acceptance.queries.query import Observer
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.milestones import FAULT_CONFIRMED, LOCKING
+from rke2_acceptance.cluster.queries.query import Observer
+from rke2_acceptance.cluster.queries.requests import (
     HostCommand,
     KubeChange,
     KubeExec,
     KubeGet,
     format_kube_request,
 )
+from rke2_acceptance.drills.run_drill import run_drill
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from rke2_acceptance.cluster.queries.requests import Request
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.queries.requests import Request
 
 _LIBRARIES: Final = frozenset({__name__.partition(".")[0], "testinfra"})
-_HOST_MODULES: Final = ("testinfra.", "rke2_acceptance.transport.host")
+_HOST_MODULES: Final = ("testinfra.", "rke2_acceptance.cluster.transport.host")
 _FUNCTIONS_THAT_RUN_ANYTHING: Final = frozenset(
     {"run", "run_expect", "run_test", "check_output", "execute", "run_on_admin_host"}
     | {"send", "refresh", "prefetch", "send_uncached", "stream", "download"}
@@ -100,7 +100,7 @@ def _may_change_cluster(request: Request) -> bool:
         return function in _FUNCTIONS_THAT_RUN_ANYTHING and module != Observer.__module__
     # Only the `kube` fixture sends a GET with headers, and its path may lead into a container.
     if isinstance(request, KubeChange) or (isinstance(request, KubeGet) and request.headers):
-        from rke2_acceptance.transport.api_client import is_read_only
+        from rke2_acceptance.cluster.transport.api_client import is_read_only
 
         return not is_read_only(request)
     return False

@@ -9,10 +9,21 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog.evidence import SampleFile
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
-from rke2_acceptance.components.restore.snapshot import RestoreState
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Fix,
+    format_findings,
+    split_into_findings,
+)
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.transport.copy_plan import FileCopy
+from rke2_acceptance.cluster.transport.errors import TransportError
+from rke2_acceptance.cluster.transport.file_transfer import FileCopier
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
+from rke2_acceptance.components.restore_drill.snapshot import RestoreState
 from rke2_acceptance.drills.advice import adapt_log_fields
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
@@ -21,29 +32,23 @@ from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.notes import summarize_finding
 from rke2_acceptance.drills.step import build_display_fields
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding, Fix, format_findings, split_into_findings
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.rolls.store import RollStore
+from rke2_acceptance.procedures.rolls.store import RollStore
+from rke2_acceptance.records.applylog.evidence import SampleFile
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.live import DrillProgress
-from rke2_acceptance.transport.copy_plan import FileCopy
-from rke2_acceptance.transport.errors import TransportError
-from rke2_acceptance.transport.file_transfer import FileCopier
-from rke2_acceptance.workstation.installation import COMMAND, COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import HostCommand
     from rke2_acceptance.drills.availability.samples import RecordSink
-    from rke2_acceptance.gates import Gate
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import HostCommand
+    from rke2_acceptance.procedures.gates import Gate
     from rke2_acceptance.session.commands.dry_run import PlanSection
     from rke2_acceptance.session.interrupts import SignalHandler
     from rke2_acceptance.session.output.live import LiveLine

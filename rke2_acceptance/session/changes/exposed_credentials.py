@@ -6,17 +6,17 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from rke2_acceptance.applylog.record import LineKind, LogLine
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.secrets.cleanup_stop import CLEANUP_STOP_STEP, CleanupStopEvent
 from rke2_acceptance.components.secrets.credential import CredentialCleanup
-from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.records.applylog.record import LineKind, LogLine
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.gates import Gate
+    from rke2_acceptance.procedures.gates import Gate
     from rke2_acceptance.session.run import Run
 
 

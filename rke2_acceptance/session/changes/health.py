@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
-from rke2_acceptance.components.restore.workloads_before_restore import (
+from rke2_acceptance.components.restore_drill.workloads_before_restore import (
     ClusterWorkloads,
     check_only_control_planes,
 )
 from rke2_acceptance.drills.health import HealthChecks
-from rke2_acceptance.queries.findings import Finding
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.requests import Client
 
 
 def _check_only_control_planes(cluster: Cluster, client: Client) -> Findings:

@@ -7,18 +7,18 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.applylog.record import LineKind, LogLine
+from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
+from rke2_acceptance.cluster.queries.ownership import NETWORK_CHECK
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.secrets.at_rest import ProbeSecret
-from rke2_acceptance.queries.kube.namespaces import Namespaces
-from rke2_acceptance.queries.ownership import NETWORK_CHECK
-from rke2_acceptance.sandbox.sandbox import Sandbox
+from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+from rke2_acceptance.records.applylog.record import LineKind, LogLine
 from rke2_acceptance.session.leftovers.objects import remove_leftover_namespaces
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from rke2_acceptance.queries.findings import Wait
+    from rke2_acceptance.cluster.queries.findings import Wait
     from rke2_acceptance.session.run import Run
 
 T = TypeVar("T")

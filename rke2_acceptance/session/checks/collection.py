@@ -16,23 +16,23 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 from _pytest.pathlib import ImportMode, import_path
 
-from rke2_acceptance.gates import STEPS, Gate, group_nodes_by_role
-from rke2_acceptance.gates.sources import list_gate_directories
-from rke2_acceptance.inventory.names import expand_host_name
-from rke2_acceptance.procedure.run_kinds import find_kind_of_path
+from rke2_acceptance.cluster.inventory.names import expand_host_name
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
+from rke2_acceptance.procedures.gates import STEPS, Gate, group_nodes_by_role
+from rke2_acceptance.procedures.gates.sources import list_gate_directories
+from rke2_acceptance.procedures.model.run_kinds import find_kind_of_path
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import skips, with_suite
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_host_name
 from rke2_acceptance.session.order import dependencies, selection
 from rke2_acceptance.session.state import CLUSTER
-from rke2_acceptance.workstation.installation import SUITE_DIR
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.transport.hostspecs import HostResolver, HostTarget
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.transport.hostspecs import HostResolver, HostTarget
 
 _RESOLVER: Final[pytest.StashKey[HostResolver]] = pytest.StashKey()
 _TESTINFRA_OPTIONS: Final = ("connection", "sudo", "sudo_user", "ansible_inventory")
@@ -46,7 +46,7 @@ _USAGE_ERRORS: pytest.StashKey[dict[str, str]] = pytest.StashKey()
 
 def get_host_resolver(config: pytest.Config) -> HostResolver:
     """Return the run's resolver of host specifications."""
-    from rke2_acceptance.transport.hostspecs import HostResolver
+    from rke2_acceptance.cluster.transport.hostspecs import HostResolver
 
     if _RESOLVER not in config.stash:
         options = {name: config.getoption(name, None) for name in _TESTINFRA_OPTIONS}
@@ -58,7 +58,7 @@ def provide_molecule_inventory(config: pytest.Config) -> None:
     """Let test files that read Molecule's inventory be imported without Molecule or Ansible."""
     from testinfra.utils import ansible_runner
 
-    from rke2_acceptance.transport.hostspecs import MOLECULE_INVENTORY_VARIABLE
+    from rke2_acceptance.cluster.transport.hostspecs import MOLECULE_INVENTORY_VARIABLE
 
     suite_inventory, read_inventory = (
         str(config.stash[CLUSTER].source),
@@ -86,7 +86,7 @@ def _uses_inventory_hosts(config: pytest.Config, module: object) -> bool:
     If the inventory was only found in the environment, the module may belong to another project.
     Then it is mapped only if it names hosts of that inventory.
     """
-    from rke2_acceptance.transport.hostspecs import UnknownHostError
+    from rke2_acceptance.cluster.transport.hostspecs import UnknownHostError
 
     if invocation.is_suite_run(config):
         return True
@@ -165,7 +165,7 @@ def _resolve_hosts(
     config: pytest.Config, specs: list[str], source: str, **options: Any
 ) -> list[HostTarget]:
     """Return the hosts for the specifications, or raise a `UsageError` that names `source`."""
-    from rke2_acceptance.transport.hostspecs import UnknownHostError
+    from rke2_acceptance.cluster.transport.hostspecs import UnknownHostError
 
     if not all(specs):
         raise pytest.UsageError(f"{source} has an empty name: is a variable unset?")

@@ -8,8 +8,8 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.messages.text import shorten
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.messages.text import shorten
 
 if TYPE_CHECKING:
     from types import FrameType

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.findings.verdicts import INTERNAL_PACKAGES
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.queries.secrets import register_reply
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.secrets import register_reply
+from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES
+from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.checks import comparisons, subprocesses
 from rke2_acceptance.session.output.sanitize import sanitize_output
 

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, format_findings
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.procedure.run_kinds import find_run_kind
-from rke2_acceptance.queries.findings import Finding, Fix, format_findings
+from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import CUSTOM_CHECK, IS_NESTED, get_gate

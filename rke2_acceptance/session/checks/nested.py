@@ -16,9 +16,9 @@ from _pytest.config import ConftestImportFailure
 from _pytest.runner import SetupState, runtestprotocol
 from _pytest.warnings import catch_warnings_for_item
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Level, format_findings
-from rke2_acceptance.roll_checks.check_files import list_conftest_directories
+from rke2_acceptance.cluster.queries.findings import Finding, Level, format_findings
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.operations.roll_checks.check_files import list_conftest_directories
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import collection, with_suite
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from pathlib import Path
 
-    from rke2_acceptance.roll_checks.check_files import CheckFiles
+    from rke2_acceptance.operations.roll_checks.check_files import CheckFiles
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.cluster.transport.errors import CommandFailedError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.session.checks import error_messages, execution, subprocesses
 from rke2_acceptance.session.marks import CUSTOM_CHECK
 from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
 from rke2_acceptance.session.state import RUN
-from rke2_acceptance.transport.errors import CommandFailedError
 
 if TYPE_CHECKING:
     from collections.abc import Generator

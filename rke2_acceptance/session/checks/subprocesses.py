@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

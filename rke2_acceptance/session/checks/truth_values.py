@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import INTERNAL_PACKAGES, InconclusiveError
-from rke2_acceptance.gates.sources import format_location
-from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES, InconclusiveError
+from rke2_acceptance.procedures.gates.sources import format_location
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

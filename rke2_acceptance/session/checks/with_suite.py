@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import is_built_in, list_steps
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
+from rke2_acceptance.procedures.gates import is_built_in, list_steps
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import GATE_TESTS, get_gate
 from rke2_acceptance.session.state import ADDED_DIRECTORIES
-from rke2_acceptance.workstation.installation import SUITE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator

@@ -9,13 +9,16 @@ from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 import pytest
 
-from rke2_acceptance.applylog import anchors
+from rke2_acceptance.cluster.queries.query import NotQueried
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.transport.copy_plan import FileCopy
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.compat import RENAMED_FIXTURES
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import Volumes
 from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.components.restore.snapshot import (
+from rke2_acceptance.components.restore_drill.snapshot import (
     DEFAULT_SNAPSHOT_DIR,
     RestoreBaseline,
     RestoreState,
@@ -32,11 +35,9 @@ from rke2_acceptance.drills.dry_run import (
 )
 from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER, make_placeholder
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.queries.query import NotQueried
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.procedures.gates import build_graph
+from rke2_acceptance.records.applylog import anchors
 from rke2_acceptance.session.batch import list_gate_queries, list_gate_requests
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.leftovers import unfinished_drills
@@ -50,16 +51,15 @@ from rke2_acceptance.session.marks import (
     is_plain_drill,
 )
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
-from rke2_acceptance.transport.copy_plan import FileCopy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import Request
     from rke2_acceptance.drills.plan import PlanEntry
-    from rke2_acceptance.gates import Gate
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.procedure.gate import Step
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.procedures.gates import Gate
+    from rke2_acceptance.procedures.model.gate import Step
 
 
 @dataclass

@@ -6,25 +6,25 @@ import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.inventory_note import note_inventory
-from rke2_acceptance.discovery import storage
-from rke2_acceptance.discovery.draft import build_draft
-from rke2_acceptance.inventory.loader import InventoryError
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.findings import Finding, get_hint_label
-from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.cluster.inventory.loader import InventoryError
+from rke2_acceptance.cluster.queries.findings import Finding, get_hint_label
+from rke2_acceptance.common.messages.text import format_count
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.operations.discovery import storage
+from rke2_acceptance.operations.discovery.draft import build_draft
+from rke2_acceptance.records.applylog.inventory_note import note_inventory
+from rke2_acceptance.records.report.layout import wrap_text
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLIENT, CLUSTER
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     import pytest
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 
 def run_init_command(config: pytest.Config) -> bool:

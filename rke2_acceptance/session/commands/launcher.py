@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final
 import pytest
 from _pytest.config import get_config
 
-from rke2_acceptance.messages.argument_errors import RejectedArgumentsError
-from rke2_acceptance.messages.exhaustion import describe_exhaustion
-from rke2_acceptance.workstation.installation import SUITE_DIR
+from rke2_acceptance.common.messages.argument_errors import RejectedArgumentsError
+from rke2_acceptance.common.messages.exhaustion import describe_exhaustion
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.drills import find_running_drills, find_unfinished_drills
+from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.components.secrets.cleanup_stop import (
     STOP_FILE_PREFIX,
     CleanupStopEvent,
@@ -19,9 +19,13 @@ from rke2_acceptance.components.secrets.cleanup_stop import (
 )
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.drills.notes import summarize_finding
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding, format_findings, split_into_findings
-from rke2_acceptance.report.advice import add_target_options, parse_target_options
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.drills import (
+    find_running_drills,
+    find_unfinished_drills,
+)
+from rke2_acceptance.records.report.advice import add_target_options, parse_target_options
 from rke2_acceptance.session import target
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running
@@ -33,7 +37,6 @@ from rke2_acceptance.session.output.sanitize import sanitize_output, sanitize_ou
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.startup import get_operator_name
 from rke2_acceptance.session.state import CLUSTER
-from rke2_acceptance.workstation.installation import COMMAND
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -5,25 +5,25 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, get_hint_label
-from rke2_acceptance.queries.host.clocks import CLOCK_COMMAND, parse_skew
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse, Result
-from rke2_acceptance.queries.results import build_sudo_password_hint
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, get_hint_label
+from rke2_acceptance.cluster.queries.host.clocks import CLOCK_COMMAND, parse_skew
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse, Result
+from rke2_acceptance.cluster.queries.results import build_sudo_password_hint
+from rke2_acceptance.cluster.transport.errors import TransportError, to_printable_line
+from rke2_acceptance.cluster.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLUSTER
-from rke2_acceptance.transport.errors import TransportError, to_printable_line
-from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     import pytest
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.transport.remote_client import RemoteClient
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 _PING_COMMANDS = (CLOCK_COMMAND, "sudo -n true", "hostname")
 

@@ -5,37 +5,46 @@ from __future__ import annotations
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.drills.placeholders import render_placeholders
-from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.health.registry import list_run_checks
-from rke2_acceptance.procedure.run_kinds import RUN_KINDS, RunKind, find_run_kind, load_function
-from rke2_acceptance.queries.prefetch import list_first_requests
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.prefetch import list_first_requests
+from rke2_acceptance.cluster.queries.requests import (
     KUBERNETES,
     ApiGet,
     HostCommand,
     TcpProbe,
     format_kube_request,
 )
-from rke2_acceptance.report.left_out import format_left_out, format_left_out_lines, list_left_out
-from rke2_acceptance.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.cluster.transport.adaptation import adapt_request
+from rke2_acceptance.components.nodes.identity import build_identity_requests
+from rke2_acceptance.drills.placeholders import render_placeholders
+from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
+from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.operations.health.registry import list_run_checks
+from rke2_acceptance.procedures.gates import build_graph
+from rke2_acceptance.procedures.model.run_kinds import (
+    RUN_KINDS,
+    RunKind,
+    find_run_kind,
+    load_function,
+)
+from rke2_acceptance.records.report.left_out import (
+    format_left_out,
+    format_left_out_lines,
+    list_left_out,
+)
 from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
 from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
 from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
-from rke2_acceptance.transport.adaptation import adapt_request
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     import pytest
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import Request
     from rke2_acceptance.drills.plan import PlanEntry
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 _BATCH_HEADING: Final = "in one batch, when the phase starts"
 _INDENT: Final = "  "

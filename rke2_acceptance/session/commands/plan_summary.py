@@ -10,19 +10,19 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.cluster.queries.milestones import LOCKING, RESET
+from rke2_acceptance.cluster.queries.requests import KUBERNETES, HostCommand
+from rke2_acceptance.common.messages.text import shorten
 from rke2_acceptance.drills.context import NO_UNDO
 from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
-from rke2_acceptance.messages.text import shorten
-from rke2_acceptance.queries.milestones import LOCKING, RESET
-from rke2_acceptance.queries.requests import KUBERNETES, HostCommand
-from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.report.layout import wrap_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.session.commands.dry_run import PlanSection
 
 _UNDO_TIMER_PATTERN: Final = re.compile(r" --on-active=(?P<after>\d+)s ")

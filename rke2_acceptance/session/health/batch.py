@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog.state.drills import find_running_drills
-from rke2_acceptance.health.boots import list_planned_reboots, list_restore_periods
-from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.health.registry import list_run_checks, run_health_check
-from rke2_acceptance.health.rolls import OpenRoll
-from rke2_acceptance.health.skipped import list_excused_nodes
-from rke2_acceptance.inventory.health_checks import find_check
-from rke2_acceptance.queries.findings import Level
-from rke2_acceptance.queries.prefetch import end_speculation, prefetch
-from rke2_acceptance.report.problems import group_by_cause
+from rke2_acceptance.cluster.inventory.health_checks import find_check
+from rke2_acceptance.cluster.queries.findings import Level
+from rke2_acceptance.cluster.queries.prefetch import end_speculation, prefetch
+from rke2_acceptance.operations.health.boots import list_planned_reboots, list_restore_periods
+from rke2_acceptance.operations.health.context import HealthContext
+from rke2_acceptance.operations.health.registry import list_run_checks, run_health_check
+from rke2_acceptance.operations.health.rolls import OpenRoll
+from rke2_acceptance.operations.health.skipped import list_excused_nodes
+from rke2_acceptance.records.applylog.state.drills import find_running_drills
+from rke2_acceptance.records.report.problems import group_by_cause
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.health.waiting import get_wait_budget
 from rke2_acceptance.session.restore.ended import find_open_restore
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from rke2_acceptance.applylog.state.drills import RunningDrill
-    from rke2_acceptance.queries.findings import Finding, Wait
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.cluster.queries.findings import Finding, Wait
+    from rke2_acceptance.procedures.rolls.state import Roll
+    from rke2_acceptance.records.applylog.state.drills import RunningDrill
     from rke2_acceptance.session.run import Run
 
 

@@ -52,7 +52,7 @@ def _is_valid_value(name: str, value: str) -> bool:
     if name in {"--deadline", "--wait"}:
         return settings.parse_duration(value) is not None
     if name in {"--check", "--skip-check"}:
-        from rke2_acceptance.inventory.health_checks import are_all_health_checks
+        from rke2_acceptance.cluster.inventory.health_checks import are_all_health_checks
 
         return are_all_health_checks(word.strip() for word in value.split(","))
     is_file = PREFIXED_OPTIONS[name]["metavar"] == "FILE"
@@ -81,11 +81,16 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     try:
         return (yield from _monitor_health(config))
     except pytest.UsageError as error:
-        from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE, is_caused_by_full_disk
+        from rke2_acceptance.records.applylog.errors import (
+            EXIT_LOG_UNWRITABLE,
+            is_caused_by_full_disk,
+        )
 
         is_suite_run = invocation.is_explicit_suite_run(config) or invocation.find_inventory(config)
         if is_suite_run and ERROR_HAS_COMMAND not in config.stash:
-            from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
+            from rke2_acceptance.records.applylog.redaction.refused_values import (
+                hide_refused_values,
+            )
 
             arguments = config.invocation_params.args
             error.args = tuple(hide_refused_values(str(line), arguments) for line in error.args)

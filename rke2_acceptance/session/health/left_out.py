@@ -6,23 +6,23 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.health.results import get_findings
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.health.removed_parts import list_open_failures
-from rke2_acceptance.inventory.health_checks import (
+from rke2_acceptance.cluster.inventory.health_checks import (
     explain_left_out,
     explain_missing_access,
     find_check,
 )
-from rke2_acceptance.report.left_out import format_left_out, list_left_out
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.operations.health.removed_parts import list_open_failures
+from rke2_acceptance.records.applylog.health.results import get_findings
+from rke2_acceptance.records.report.left_out import format_left_out, list_left_out
 from rke2_acceptance.session import target
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.health.selection import get_check_id
 from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.state.log_state import LogState
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 def deselect_inapplicable_checks(session: pytest.Session) -> None:

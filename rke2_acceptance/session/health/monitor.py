@@ -18,19 +18,23 @@ from typing import IO, TYPE_CHECKING, Final
 import msgspec
 import pytest
 
-from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE, LedgerError, is_caused_by_full_disk
-from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.private_directory import write_all
-from rke2_acceptance.applylog.redaction import environment_secrets
-from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.applylog.redaction.refused_values import hide_refused_values
-from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.messages.exhaustion import LostOutput
-from rke2_acceptance.messages.plain_values import looks_like_file_path
-from rke2_acceptance.monitoring import state
-from rke2_acceptance.monitoring.publish import Publisher
-from rke2_acceptance.monitoring.result import Result, build_result
-from rke2_acceptance.procedure.run_kinds import list_selected_kinds, load_function
+from rke2_acceptance.common.messages.exhaustion import LostOutput
+from rke2_acceptance.common.messages.plain_values import looks_like_file_path
+from rke2_acceptance.procedures.model.run_kinds import list_selected_kinds, load_function
+from rke2_acceptance.records.applylog.errors import (
+    EXIT_LOG_UNWRITABLE,
+    LedgerError,
+    is_caused_by_full_disk,
+)
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.private_directory import write_all
+from rke2_acceptance.records.applylog.redaction import environment_secrets
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.records.applylog.redaction.refused_values import hide_refused_values
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.monitoring import state
+from rke2_acceptance.records.monitoring.publish import Publisher
+from rke2_acceptance.records.monitoring.result import Result, build_result
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.health import settings

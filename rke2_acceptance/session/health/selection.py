@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.inventory.health_checks import CHECKS, find_check
-from rke2_acceptance.messages.text import sanitize, suggest_names
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
+from rke2_acceptance.common.messages.text import sanitize, suggest_names
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.state import SELECTED_ITEMS
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

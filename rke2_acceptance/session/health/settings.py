@@ -9,8 +9,13 @@ from typing import Final
 
 import pytest
 
-from rke2_acceptance.messages.argument_errors import explain_unknown_arguments
-from rke2_acceptance.procedure.run_kinds import RUN_KINDS, list_selected_kinds, list_shared_options
+from rke2_acceptance.common.messages.argument_errors import explain_unknown_arguments
+from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.procedures.model.run_kinds import (
+    RUN_KINDS,
+    list_selected_kinds,
+    list_shared_options,
+)
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import (
     ALL_OPTIONS,
@@ -20,7 +25,6 @@ from rke2_acceptance.session.arguments.options import (
     add_prefixes,
 )
 from rke2_acceptance.session.rolls.options import parse_marker
-from rke2_acceptance.workstation.installation import COMMAND
 
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
 LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()

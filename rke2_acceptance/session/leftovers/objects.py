@@ -9,9 +9,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.liveness import may_run_be_alive
-from rke2_acceptance.applylog.record import LineKind, LogLine
+from rke2_acceptance.cluster.queries.findings import Fix
+from rke2_acceptance.cluster.queries.kube.namespaces import Namespace, Namespaces
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.queries.requests import KUBERNETES, Request
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.volumes import (
     CLAIM_STEP,
     Volumes,
@@ -26,21 +29,22 @@ from rke2_acceptance.components.secrets.at_rest import (
     ProbeSecret,
 )
 from rke2_acceptance.drills.notes import format_notes
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.queries.findings import Fix
-from rke2_acceptance.queries.kube.namespaces import Namespace, Namespaces
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.requests import KUBERNETES, Request
-from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.sandbox.removal import ADOPT_STEP_TITLE, NamespaceAdoption, NamespaceToRemove
-from rke2_acceptance.sandbox.sandbox import Sandbox
+from rke2_acceptance.drills.sandbox.removal import (
+    ADOPT_STEP_TITLE,
+    NamespaceAdoption,
+    NamespaceToRemove,
+)
+from rke2_acceptance.drills.sandbox.sandbox import Sandbox
+from rke2_acceptance.procedures.gates import build_graph
+from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.records.applylog.liveness import may_run_be_alive
+from rke2_acceptance.records.applylog.record import LineKind, LogLine
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.procedure.gate import Step
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.session.run_state import RunState
 
 SECRET_STEPS: Final = CREATE_SECRET_STEP_PREFIX, REMOVE_SECRET_STEP_PREFIX

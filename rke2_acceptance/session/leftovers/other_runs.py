@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.record import LineKind, list_or_empty
-from rke2_acceptance.applylog.state import history
-from rke2_acceptance.applylog.state.drills import RunningDrill, find_running_drills
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.records.applylog.record import LineKind, list_or_empty
+from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state.drills import RunningDrill, find_running_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running
 
 if TYPE_CHECKING:

@@ -8,17 +8,25 @@ from functools import partial
 from itertools import chain, count
 from typing import TYPE_CHECKING
 
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.state.drills import (
-    UNDO_SUFFIX,
-    LeftoverLocks,
-    find_running_drills,
-    find_unfinished_drills,
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.commands import KUBECTL
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Fix,
+    check_all,
+    format_findings,
+    split_into_findings,
 )
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.milestones import ARMING, INSPECTED_AFTERWARDS
+from rke2_acceptance.cluster.queries.results import value_or_unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.components.argocd.drift_edit import EDIT_STEP, ConfigMapEdit
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
-from rke2_acceptance.components.restore.seal import ServerSeal, format_manual_unseal_hint
+from rke2_acceptance.components.restore_drill.seal import ServerSeal, format_manual_unseal_hint
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
 from rke2_acceptance.components.workers.drain_drill import build_uncordon_step, build_uncordon_undo
 from rke2_acceptance.components.workers.worker_drill import check_node_schedulable
@@ -30,32 +38,24 @@ from rke2_acceptance.drills.notes import format_cause_lines, format_notes, summa
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.drills.step import build_unit_cleanup_requests, format_step_unit_glob
 from rke2_acceptance.drills.units import DrillUnits, check_no_failed_undo
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.findings import (
-    Diagnose,
-    Finding,
-    Fix,
-    check_all,
-    format_findings,
-    split_into_findings,
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.state.drills import (
+    UNDO_SUFFIX,
+    LeftoverLocks,
+    find_running_drills,
+    find_unfinished_drills,
 )
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.milestones import ARMING, INSPECTED_AFTERWARDS
-from rke2_acceptance.queries.results import value_or_unknown
-from rke2_acceptance.report.drill_advice import build_unlock_options, describe_leftover
+from rke2_acceptance.records.report.drill_advice import build_unlock_options, describe_leftover
 from rke2_acceptance.session.leftovers.objects import may_be_running
-from rke2_acceptance.workstation.installation import COMMAND
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
-    from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.applylog.state.drills import UnfinishedDrill
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.drills import UnfinishedDrill
     from rke2_acceptance.session.run_state import RunState
 
 # The units of the undo must not have the same names as those of the dead run's steps.

@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.valid_records import was_measured
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import Gate, list_gates
-from rke2_acceptance.report.advice import make_command_formatter
-from rke2_acceptance.report.impact import describe_drill_impact
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import Gate, list_gates
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.valid_records import was_measured
+from rke2_acceptance.records.report.advice import make_command_formatter
+from rke2_acceptance.records.report.impact import describe_drill_impact
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate, get_gate_key
 from rke2_acceptance.session.outcomes import NotRunError
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.records.applylog.state.log_state import LogState
     from rke2_acceptance.session.arguments.adoption import AdoptedGate
     from rke2_acceptance.session.run import Run
 

@@ -9,28 +9,28 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.describe import ATTESTATION_FACT
-from rke2_acceptance.applylog.state.valid_records import was_measured
-from rke2_acceptance.findings.attestations import Attestation
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.gates import Gate, get_gate
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.report import advice
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.attestations import Attestation
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.procedures.gates import Gate, get_gate
+from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
+from rke2_acceptance.records.applylog.state.valid_records import was_measured
+from rke2_acceptance.records.report import advice
 from rke2_acceptance.session.arguments.parsing import (
     clean_option_text,
     parse_gate_ids,
     parse_required_text,
 )
-from rke2_acceptance.workstation.installation import COMMAND
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping
 
-    from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.applylog.state.log_state import LogState
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _DATE = re.compile(r"(?<!\d)\d{4}-\d\d-\d\d(?!\d)")
 _MIN_REFERENCE_LENGTH = 6

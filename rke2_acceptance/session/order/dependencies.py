@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final
 import pytest
 from pytest_dependency import DependencyItemStatus, DependencyManager
 
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.gates import find_gate
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
 from rke2_acceptance.session.order.prerequisites import find_unsatisfied
 
 if TYPE_CHECKING:
-    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
     from rke2_acceptance.session.run_state import RunState
 
 _USER_NAMES: Final = pytest.StashKey[set[str]]()

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.history import parse_gate_record
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.history import parse_gate_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from rke2_acceptance.applylog.record import LogLine
-    from rke2_acceptance.components.restore.snapshot import RestoreBaseline
+    from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline
+    from rke2_acceptance.records.applylog.record import LogLine
 
 
 def list_gate_history(
@@ -49,8 +49,8 @@ def read_last_restore_start(
     Raises:
         InconclusiveError: The log contains no restore, or lacks these values for a node.
     """
-    from rke2_acceptance.components.restore.restore import BEGIN_RESTORE_STEP
-    from rke2_acceptance.components.restore.snapshot import RestoreBaseline
+    from rke2_acceptance.components.restore_drill.restore import BEGIN_RESTORE_STEP
+    from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline
 
     steps: Iterable[Any] = (line.fields for line in lines if line.kind is LineKind.STEP)
     if not (starts := [step for step in steps if step.get("step") == BEGIN_RESTORE_STEP]):

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.applylog.state.done_progress import GateEvidence
-from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.report.run_summary import NOT_DUE
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.records.applylog.state.done_progress import GateEvidence
+from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
+from rke2_acceptance.records.report.run_summary import NOT_DUE
 from rke2_acceptance.session.marks import get_gate_key
 from rke2_acceptance.session.output.sanitize import sanitize_output
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.gates import Gate
+    from rke2_acceptance.procedures.gates import Gate
+    from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
 
 

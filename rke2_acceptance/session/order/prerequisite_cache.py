@@ -8,13 +8,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Self
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.gates import find_gate
+from rke2_acceptance.procedures.gates import find_gate
+from rke2_acceptance.records.applylog.record import LineKind
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.record import LogLine
-    from rke2_acceptance.applylog.state.gate_status import GateStatus
-    from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.records.applylog.record import LogLine
+    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+    from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
 @dataclass

@@ -5,16 +5,16 @@ from __future__ import annotations
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import build_graph, get_gate
+from rke2_acceptance.procedures.gates import build_graph, get_gate
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping
 
-    from rke2_acceptance.findings.verdicts import Verdict
-    from rke2_acceptance.gates import Gate
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedure.gate import Step
-    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.common.findings.verdicts import Verdict
+    from rke2_acceptance.procedures.gates import Gate
+    from rke2_acceptance.procedures.model.gate import Step
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
 
 
 def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import build_graph
-from rke2_acceptance.procedure.gate import GateScope
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.procedures.gates import build_graph
+from rke2_acceptance.procedures.model.gate import GateScope
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.order.selection import sort_gate_items
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.state import ROLL_REQUEST, SUITE_ACTIVE
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Generator

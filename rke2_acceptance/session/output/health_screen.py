@@ -7,22 +7,26 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import get_findings, is_left_out
-from rke2_acceptance.health.permissions import MISSING_PERMISSIONS_CAUSE
-from rke2_acceptance.inventory.access import NOT_CHECKED
-from rke2_acceptance.inventory.health_checks import CHECKS, find_check
-from rke2_acceptance.messages.text import format_count, get_terminal_width, shorten
-from rke2_acceptance.report import layout
-from rke2_acceptance.report.cards import Card, CardStatus
-from rke2_acceptance.report.health import values
-from rke2_acceptance.report.health.cards import build_health_cards
-from rke2_acceptance.report.health.overview import (
+from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
+from rke2_acceptance.common.messages.text import format_count, get_terminal_width, shorten
+from rke2_acceptance.operations.health.permissions import MISSING_PERMISSIONS_CAUSE
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.health.results import get_findings, is_left_out
+from rke2_acceptance.records.report import layout
+from rke2_acceptance.records.report.cards import Card, CardStatus
+from rke2_acceptance.records.report.health import values
+from rke2_acceptance.records.report.health.cards import build_health_cards
+from rke2_acceptance.records.report.health.overview import (
     describe_cluster,
     describe_unreached,
     format_ssh_command,
 )
-from rke2_acceptance.report.left_out import format_left_out, list_left_out, summarize_left_out
+from rke2_acceptance.records.report.left_out import (
+    format_left_out,
+    list_left_out,
+    summarize_left_out,
+)
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.output.screen import Screen
@@ -30,7 +34,7 @@ from rke2_acceptance.session.output.screen import Screen
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.record import GateRecord
 
 _STATUSES: Final = ("FAIL", "UNKNOWN", "WARN", "PASS")
 _NAME_WIDTH: Final = max(len(check.name) for check in CHECKS)

@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 from pytest_metadata.plugin import metadata_key  # type: ignore[import-untyped]
 
-from rke2_acceptance.applylog.describe import format_value
-from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.inventory.health_checks import are_all_health_checks
-from rke2_acceptance.procedure.run_kinds import find_run_kind, load_function
-from rke2_acceptance.report.health.overview import describe_cluster, describe_unreached
-from rke2_acceptance.report.health.page import render_health_page
-from rke2_acceptance.report.pages import render, templating
-from rke2_acceptance.report.pages.evidence import escape_html
+from rke2_acceptance.cluster.inventory.health_checks import are_all_health_checks
+from rke2_acceptance.procedures.model.run_kinds import find_run_kind, load_function
+from rke2_acceptance.records.applylog.describe import format_value
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.records.report.health.overview import describe_cluster, describe_unreached
+from rke2_acceptance.records.report.health.page import render_health_page
+from rke2_acceptance.records.report.pages import render, templating
+from rke2_acceptance.records.report.pages.evidence import escape_html
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST, RUN

@@ -50,9 +50,9 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     run = session.config.stash.get(RUN, None)
     if run is None:
         return
-    from rke2_acceptance.applylog.errors import LedgerError
-    from rke2_acceptance.applylog.state import history
-    from rke2_acceptance.report.pages import render
+    from rke2_acceptance.records.applylog.errors import LedgerError
+    from rke2_acceptance.records.applylog.state import history
+    from rke2_acceptance.records.report.pages import render
 
     # This opens every report, so a health run does it only for a run that was killed just before.
     unfinished = history.list_unfinished_runs(run.ledger.read().lines)
@@ -100,8 +100,8 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
 
 def _write_reports(config: pytest.Config, run: Run, errors: list[str]) -> None:
     """Write this run's page and the cumulative one, and append any failure to `errors`."""
-    from rke2_acceptance.applylog.errors import LedgerError
-    from rke2_acceptance.report.pages import render
+    from rke2_acceptance.records.applylog.errors import LedgerError
+    from rke2_acceptance.records.report.pages import render
 
     path = getattr(config.option, "htmlpath", None)
     try:

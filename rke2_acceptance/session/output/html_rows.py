@@ -13,20 +13,20 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 from pytest_html import extras
 
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.describe import format_utc
-from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.messages.text import format_duration
-from rke2_acceptance.report.pages.evidence import escape_html
-from rke2_acceptance.report.pages.observations import list_expected, list_observed
-from rke2_acceptance.report.pages.templating import format_paragraphs
+from rke2_acceptance.common.messages.text import format_duration
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.describe import format_utc
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.report.pages.evidence import escape_html
+from rke2_acceptance.records.report.pages.observations import list_expected, list_observed
+from rke2_acceptance.records.report.pages.templating import format_paragraphs
 from rke2_acceptance.session.output import run_summary
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
 
-    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.record import GateRecord
 
 _NO_LOG_OUTPUT: Final = ["No log output captured."]
 _RESULT_CELL: Final = re.compile(r'<td class="col-result">(\w+)</td>')

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog.describe import format_api_label
-from rke2_acceptance.applylog.escaping import escape_invisible_and_newlines, to_single_line
-from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.common.messages.exhaustion import LostOutput
 from rke2_acceptance.drills.recovery import RECOVERY_LABELS
-from rke2_acceptance.messages.exhaustion import LostOutput
-from rke2_acceptance.report.layout import wrap_text
+from rke2_acceptance.records.applylog.describe import format_api_label
+from rke2_acceptance.records.applylog.escaping import escape_invisible_and_newlines, to_single_line
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.report.layout import wrap_text
 from rke2_acceptance.session.arguments.options import Terminal
 
 if TYPE_CHECKING:
@@ -162,7 +162,7 @@ def _write(fd: int | None, text: str) -> None:
 
 def _make_printable(text: str) -> str:
     """Return the text redacted and without unprintable characters."""
-    from rke2_acceptance.applylog.redaction.redact import redact
+    from rke2_acceptance.records.applylog.redaction.redact import redact
 
     return "".join(char for char in redact(text) if char.isprintable())
 

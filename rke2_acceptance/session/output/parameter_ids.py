@@ -28,9 +28,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
     uses_suite = SUITE_ACTIVE in test.config.stash or invocation.uses_cluster(test)
     if not (uses_suite and metafunc._calls) or get_gate(test):
         return
-    from rke2_acceptance.applylog.redaction import environment_secrets
-    from rke2_acceptance.applylog.redaction.redact import REDACTOR, is_secret_field
-    from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
+    from rke2_acceptance.records.applylog.redaction import environment_secrets
+    from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, is_secret_field
+    from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 
     environment_secrets.register_environment_secrets(os.environ)
     for index, call in enumerate(metafunc._calls):

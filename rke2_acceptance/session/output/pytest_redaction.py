@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from _pytest.junitxml import xml_key
 
-from rke2_acceptance.applylog.redaction.redact import REDACTOR, is_secret_field
-from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, is_secret_field
+from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.session.checks.subprocesses import remember_failed_processes
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.output.sanitize import RedactedStream, sanitize_output

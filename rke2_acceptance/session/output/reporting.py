@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.applylog import evidence
-from rke2_acceptance.applylog.describe import Attestation, format_evidence_lines
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import shorten
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.messages.text import shorten
+from rke2_acceptance.records.applylog import evidence
+from rke2_acceptance.records.applylog.describe import Attestation, format_evidence_lines
 from rke2_acceptance.session.checks import subprocesses
 from rke2_acceptance.session.marks import IS_NESTED
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_error
@@ -20,7 +20,7 @@ from rke2_acceptance.session.records import keep_first_and_last_results
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
 
 _MAX_EVIDENCE_LENGTH = 480

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.report import run_summary
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report import run_summary
 from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.report.cards import Card
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.report.cards import Card
     from rke2_acceptance.session.run import Run
 
 

@@ -6,8 +6,11 @@ import re
 import threading
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.escaping import escape_invisible, escape_invisible_and_newlines
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.records.applylog.escaping import (
+    escape_invisible,
+    escape_invisible_and_newlines,
+)
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 
 if TYPE_CHECKING:
     from typing import TextIO

@@ -12,25 +12,29 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.describe import Attestation
-from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import is_left_out
-from rke2_acceptance.applylog.legacy_text import get_finding_codes
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.applylog.restore import ACCEPTED
-from rke2_acceptance.applylog.state import done_progress
+from rke2_acceptance.cluster.inventory.access import API_ONLY
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import format_count, get_terminal_width, shorten
 from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.inventory.access import API_ONLY
-from rke2_acceptance.messages.text import format_count, get_terminal_width, shorten
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.report import layout
-from rke2_acceptance.report.advice import add_target_options, parse_target_options
-from rke2_acceptance.report.cards import CardStatus, format_gate_names
-from rke2_acceptance.report.findings import as_list, format_finding_headline, get_record_findings
-from rke2_acceptance.report.left_out import explain_unmeasured, format_left_out_lines
-from rke2_acceptance.report.run_summary import (
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.describe import Attestation
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.health.results import is_left_out
+from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.restore import ACCEPTED
+from rke2_acceptance.records.applylog.state import done_progress
+from rke2_acceptance.records.report import layout
+from rke2_acceptance.records.report.advice import add_target_options, parse_target_options
+from rke2_acceptance.records.report.cards import CardStatus, format_gate_names
+from rke2_acceptance.records.report.findings import (
+    as_list,
+    format_finding_headline,
+    get_record_findings,
+)
+from rke2_acceptance.records.report.left_out import explain_unmeasured, format_left_out_lines
+from rke2_acceptance.records.report.run_summary import (
     NOT_DUE,
     VERDICT_ORDER,
     describe_selection,
@@ -46,7 +50,7 @@ from rke2_acceptance.session.state import INVENTORY_SOURCE, REPORT_ERRORS
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
-    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.output.live import LiveLine
     from rke2_acceptance.session.run import Run
 

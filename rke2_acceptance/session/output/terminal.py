@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.inventory.health_checks import are_all_health_checks
-from rke2_acceptance.procedure.run_kinds import find_run_kind, load_function
+from rke2_acceptance.cluster.inventory.health_checks import are_all_health_checks
+from rke2_acceptance.procedures.model.run_kinds import find_run_kind, load_function
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.output import parameter_ids
 from rke2_acceptance.session.state import (
@@ -111,7 +111,7 @@ def show_command_output_only(session: pytest.Session) -> Generator[None]:
     """Print the cluster's name and then only the output of a command that runs no gate."""
     config = session.config
     if _BUFFERED_OUTPUT in config.stash:
-        from rke2_acceptance.report.layout import wrap_text
+        from rke2_acceptance.records.report.layout import wrap_text
 
         lines = wrap_text("", pytest_report_header(config)[0])
         header = _OutputBuffer(*(f"{line}\n" for line in lines))

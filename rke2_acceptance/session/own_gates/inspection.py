@@ -11,19 +11,23 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.gates import code
-from rke2_acceptance.gates.sources import TESTS_DIR, find_helper_directory, format_location
-from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
+from rke2_acceptance.procedures.gates import code
+from rke2_acceptance.procedures.gates.sources import (
+    TESTS_DIR,
+    find_helper_directory,
+    format_location,
+)
 from rke2_acceptance.session.checks import truth_values
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import CLUSTER
-from rke2_acceptance.workstation.installation import PACKAGE_DIR, SUITE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _BODY_PROBLEM: Final = pytest.StashKey[Finding]()
 

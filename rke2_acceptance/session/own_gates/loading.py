@@ -12,17 +12,18 @@ import pytest
 from _pytest.config import ConftestImportFailure
 from msgspec.structs import replace
 
-from rke2_acceptance import gates
-from rke2_acceptance.gates.sources import (
+from rke2_acceptance.common.messages.text import suggest_names
+from rke2_acceptance.common.workstation.installation import ROLL_TESTS
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.gates.sources import (
     TESTS_DIR,
     format_location,
     list_gate_directories,
     list_python_files,
     read_declarations,
 )
-from rke2_acceptance.messages.text import suggest_names
-from rke2_acceptance.procedure.declarations import DeclarationError, Declarations
-from rke2_acceptance.procedure.run_kinds import find_kind_of_path, list_selected_kinds
+from rke2_acceptance.procedures.model.declarations import DeclarationError, Declarations
+from rke2_acceptance.procedures.model.run_kinds import find_kind_of_path, list_selected_kinds
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import with_suite
@@ -40,7 +41,6 @@ from rke2_acceptance.session.state import (
     DECLARATIONS,
     SUITE_ACTIVE,
 )
-from rke2_acceptance.workstation.installation import ROLL_TESTS
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -123,7 +123,7 @@ def _list_paths(config: pytest.Config) -> list[Path]:
 def _find_gate_directories(config: pytest.Config) -> list[Path]:
     """Return the inventory's directories of gates. Its errors are reported when it is needed."""
     if not invocation.is_suite_run(config) and (chosen := invocation.find_inventory(config)):
-        from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+        from rke2_acceptance.cluster.inventory.loader import InventoryError, load_inventory
 
         # The run may have only unrelated tests, and must then not become one against a cluster.
         try:

@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.applylog.redaction.secret_names import REDACTED_MARKER
+from rke2_acceptance.cluster.queries.findings import Finding, format_findings
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names, sanitize, shorten
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_first_names, sanitize, shorten
-from rke2_acceptance.queries.findings import Finding, format_findings
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import RUN

@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.declarations import DIGEST_FACT
-from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.milestones import LOCKING, RUNNING_TEST, SETTLED
+from rke2_acceptance.cluster.transport.errors import do_nothing
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.milestones import LOCKING, RUNNING_TEST, SETTLED
+from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
 from rke2_acceptance.session.outcomes import SkippedError
 from rke2_acceptance.session.own_gates import inspection
-from rke2_acceptance.transport.errors import do_nothing
 
 if TYPE_CHECKING:
     from collections.abc import Generator

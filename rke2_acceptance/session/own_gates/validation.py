@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance import gates
-from rke2_acceptance.gates.sources import DRILL_MARKERS, format_location
-from rke2_acceptance.procedure.declarations import DeclarationError
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.gates.sources import DRILL_MARKERS, format_location
+from rke2_acceptance.procedures.model.declarations import DeclarationError
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.checks.collection import find_usage_error
 from rke2_acceptance.session.entry import has_gate_decorator
@@ -18,7 +18,7 @@ from rke2_acceptance.session.marks import get_gate, get_node
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.gates import Gate
+    from rke2_acceptance.procedures.gates import Gate
 
 
 def require_declared(items: Iterable[pytest.Item]) -> None:

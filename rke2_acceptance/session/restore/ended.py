@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.restore import OPEN_RESTORE, OUTCOME
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.records.applylog.restore import OPEN_RESTORE, OUTCOME
 
 if TYPE_CHECKING:
     from rke2_acceptance.session.run_state import RunState
@@ -21,9 +21,9 @@ def find_open_restore(run: RunState) -> str:
     if not restore_id or run.cluster.is_api_only:
         return restore_id
     # Hardly any run gets this far, and these modules are slow to import.
-    from rke2_acceptance.restore.attempt import Attempt
-    from rke2_acceptance.restore.observation import RestoreObserver
-    from rke2_acceptance.restore.takeover import find_outcome
+    from rke2_acceptance.operations.restore.attempt import Attempt
+    from rke2_acceptance.operations.restore.observation import RestoreObserver
+    from rke2_acceptance.operations.restore.takeover import find_outcome
 
     observer = RestoreObserver(run.cluster, PathLookupClient(run.cluster, run.client))
     outcome = find_outcome(restore_id, observer.observe(Attempt()))

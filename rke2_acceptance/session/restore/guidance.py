@@ -13,30 +13,34 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import split_into_findings
+from rke2_acceptance.common.messages.text import quote_argument
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.messages.text import quote_argument
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import split_into_findings
-from rke2_acceptance.restore.attempt import Attempt
-from rke2_acceptance.restore.observation import RestoreObserver
-from rke2_acceptance.restore.sources import SnapshotFinder, SnapshotSource, list_numbered_paths
-from rke2_acceptance.restore.survivors import list_servers_with_quorum, list_survivors
+from rke2_acceptance.operations.restore.attempt import Attempt
+from rke2_acceptance.operations.restore.observation import RestoreObserver
+from rke2_acceptance.operations.restore.sources import (
+    SnapshotFinder,
+    SnapshotSource,
+    list_numbered_paths,
+)
+from rke2_acceptance.operations.restore.survivors import list_servers_with_quorum, list_survivors
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.restore import target
 from rke2_acceptance.session.restore.request import read_options
 from rke2_acceptance.session.shared_client import get_shared_client
 from rke2_acceptance.session.state import CLUSTER, ERROR_HAS_COMMAND
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from rke2_acceptance.restore.context import RestoreRequest
-    from rke2_acceptance.restore.state import AttemptRecord, NodeState
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+    from rke2_acceptance.operations.restore.context import RestoreRequest
+    from rke2_acceptance.operations.restore.state import AttemptRecord, NodeState
     from rke2_acceptance.session.restore.target import StoredDraft
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 _WIDTH: Final = 100
 _PLACEHOLDERS: Final = {

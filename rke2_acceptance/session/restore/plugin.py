@@ -10,16 +10,17 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.restore import ACCEPTED, COMMANDS
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.cluster.inventory.schema.writer import render_inventory
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.schema.writer import render_inventory
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.report.findings import as_list
-from rke2_acceptance.restore.attempt import Attempt, Workspace
-from rke2_acceptance.restore.context import RestoreContext, RestoreRequest, RestoreRun
+from rke2_acceptance.operations.restore.attempt import Attempt, Workspace
+from rke2_acceptance.operations.restore.context import RestoreContext, RestoreRequest, RestoreRun
+from rke2_acceptance.records.applylog.restore import ACCEPTED, COMMANDS
+from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.session import marks, target
 from rke2_acceptance.session.outcomes import NotRunError
 from rke2_acceptance.session.output.sanitize import sanitize_output
@@ -37,14 +38,13 @@ from rke2_acceptance.session.restore.target import (
 )
 from rke2_acceptance.session.restore.waits import announce_waits
 from rke2_acceptance.session.state import CLUSTER, COMMAND_FAILED, RUN, SELECTED_ITEMS
-from rke2_acceptance.workstation.installation import COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.procedure.procedure import Task
-    from rke2_acceptance.queries.findings import Wait
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.findings import Wait
+    from rke2_acceptance.procedures.model.procedure import Task
     from rke2_acceptance.session.run import Run
 
 _REQUEST: Final = pytest.StashKey[RestoreRequest]()

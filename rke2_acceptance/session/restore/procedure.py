@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from rke2_acceptance.procedure.gate import Step
-from rke2_acceptance.procedure.repeatable import RepeatableStep
-from rke2_acceptance.procedure.run_kinds import RESTORE_STEPS
+from rke2_acceptance.procedures.model.gate import Step
+from rke2_acceptance.procedures.model.repeatable import RepeatableStep
+from rke2_acceptance.procedures.model.run_kinds import RESTORE_STEPS
 
 
 class RestorePhase(Step):

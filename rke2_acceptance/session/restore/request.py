@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from rke2_acceptance.inventory.names import expand_host_name
-from rke2_acceptance.messages.text import quote_argument, suggest_names
-from rke2_acceptance.restore.context import RestoreRequest
-from rke2_acceptance.restore.risks import RISKS_BY_STEP, RISKS_OF_ONE_NODE
-from rke2_acceptance.rolls.version import Rke2Version
+from rke2_acceptance.cluster.inventory.names import expand_host_name
+from rke2_acceptance.common.messages.text import quote_argument, suggest_names
+from rke2_acceptance.operations.restore.context import RestoreRequest
+from rke2_acceptance.operations.restore.risks import RISKS_BY_STEP, RISKS_OF_ONE_NODE
+from rke2_acceptance.procedures.rolls.version import Rke2Version
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
 from rke2_acceptance.session.changes.drills import parse_window_seconds
 from rke2_acceptance.session.restore.options import OPTIONS_BY_STEP
 from rke2_acceptance.session.restore.procedure import STEPS
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _STATEMENTS: Final = ("--accept", "--off", "--destroyed", "--replace")
 

@@ -10,18 +10,18 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.discovery.draft import Draft, build_draft
-from rke2_acceptance.report.advice import parse_target_options
-from rke2_acceptance.restore.attempt import Workspace
-from rke2_acceptance.restore.commands import CommandFormatter
-from rke2_acceptance.restore.sources import list_numbered_paths
+from rke2_acceptance.cluster.transport.ssh.export import format_ssh_config
+from rke2_acceptance.operations.discovery.draft import Draft, build_draft
+from rke2_acceptance.operations.restore.attempt import Workspace
+from rke2_acceptance.operations.restore.commands import CommandFormatter
+from rke2_acceptance.operations.restore.sources import list_numbered_paths
+from rke2_acceptance.records.report.advice import parse_target_options
 from rke2_acceptance.session.state import CLIENT, CLUSTER
-from rke2_acceptance.transport.ssh.export import format_ssh_config
 
 if TYPE_CHECKING:
     import pytest
 
-    from rke2_acceptance.transport.remote_client import RemoteClient
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 
 
 @dataclass(frozen=True, slots=True)

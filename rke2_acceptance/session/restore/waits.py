@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.queries.findings import Wait
+    from rke2_acceptance.cluster.queries.findings import Wait
 
 T = TypeVar("T")
 _MAX_REASON_LENGTH = 200

@@ -7,17 +7,17 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.messages.text import format_first_names
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding, split_into_findings
-from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.roll_checks import batch
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.rolls.state import NodeStatus
-from rke2_acceptance.rolls.store import describe_conflict
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
+from rke2_acceptance.cluster.queries.polling import Deadline
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.operations.roll_checks import batch
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.procedures.rolls.state import NodeStatus
+from rke2_acceptance.procedures.rolls.store import describe_conflict
 from rke2_acceptance.session.rolls import steps
 from rke2_acceptance.session.rolls.procedure import STATE_TITLE
 from rke2_acceptance.session.rolls.runner import StepCancelledError
@@ -26,7 +26,7 @@ from rke2_acceptance.session.rolls.waits import WaitDisplay
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.rolls.runner import RollRunner
 
 _MAX_LISTED: Final = 5

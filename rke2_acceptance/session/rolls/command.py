@@ -10,24 +10,25 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.health.skipped import list_nodes_left_behind
-from rke2_acceptance.inventory.health_checks import CHECKS, find_check
-from rke2_acceptance.messages.text import find_similar, format_first_names, sanitize
-from rke2_acceptance.queries.findings import split_into_findings
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.report import rolls
-from rke2_acceptance.report.advice import parse_target_options
-from rke2_acceptance.roll_checks.encryption_key import find_rotated_server
-from rke2_acceptance.roll_checks.maintenance import adapt_cluster
-from rke2_acceptance.roll_checks.skips import SKIP_ACCEPTANCE, leave_out_nodes
-from rke2_acceptance.roll_checks.withdrawal import Withdrawal
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType, RollKind
-from rke2_acceptance.rolls.rules import list_nodes_in_transition
-from rke2_acceptance.rolls.state import RELEASE_LABEL
-from rke2_acceptance.rolls.store import DamagedRollError, RollStore
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
+from rke2_acceptance.cluster.queries.findings import split_into_findings
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import find_similar, format_first_names, sanitize
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME, ROLL_TESTS
+from rke2_acceptance.operations.health.skipped import list_nodes_left_behind
+from rke2_acceptance.operations.roll_checks.encryption_key import find_rotated_server
+from rke2_acceptance.operations.roll_checks.maintenance import adapt_cluster
+from rke2_acceptance.operations.roll_checks.skips import SKIP_ACCEPTANCE, leave_out_nodes
+from rke2_acceptance.operations.roll_checks.withdrawal import Withdrawal
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.events import EventType, RollKind
+from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
+from rke2_acceptance.procedures.rolls.store import DamagedRollError, RollStore
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.report import rolls
+from rke2_acceptance.records.report.advice import parse_target_options
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
@@ -50,12 +51,11 @@ from rke2_acceptance.session.state import (
     RUN,
     SIGNAL_HANDLER,
 )
-from rke2_acceptance.workstation.installation import COMMAND_NAME, ROLL_TESTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.run import Run
 
 # An object's name may contain a colon, so a colon that is followed by a space is preferred.

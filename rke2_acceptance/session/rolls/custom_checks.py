@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.context import WARNINGS
-from rke2_acceptance.queries.findings import Finding, Findings, Level, split_into_findings
-from rke2_acceptance.report.findings import as_list
-from rke2_acceptance.roll_checks.check_files import CheckFiles, read_check_files
-from rke2_acceptance.rolls import rules
+from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level, split_into_findings
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.operations.roll_checks.check_files import CheckFiles, read_check_files
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.session.checks import nested
 from rke2_acceptance.session.marks import get_host_name
 from rke2_acceptance.session.outcomes import SkippedError, decide_verdict, format_failure_reason
@@ -27,7 +27,7 @@ from rke2_acceptance.session.state import NEXT_NODE, ROLL_REQUEST
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.operations.roll_checks.context import RollContext
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 

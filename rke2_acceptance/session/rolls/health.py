@@ -6,16 +6,13 @@ import shlex
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.etcd.status import EtcdStatus, list_etcd_versions
-from rke2_acceptance.components.nodes.pins import format_pin_line
-from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.findings.catalog import has_policy
-from rke2_acceptance.findings.catalog.policy import Policy
-from rke2_acceptance.health.registry import HOST_CHECKS
-from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
-from rke2_acceptance.queries.context import WARNINGS, node_cause
-from rke2_acceptance.queries.finding_catalog import list_further_steps, list_shown_repair_steps
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, explain_left_out, find_check
+from rke2_acceptance.cluster.queries.context import WARNINGS, node_cause
+from rke2_acceptance.cluster.queries.finding_catalog import (
+    list_further_steps,
+    list_shown_repair_steps,
+)
+from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
@@ -27,27 +24,33 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
     require_no_findings,
 )
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX
-from rke2_acceptance.report.problems import group_by_cause
-from rke2_acceptance.roll_checks.context import find_acceptance
-from rke2_acceptance.roll_checks.maintenance import is_repaired
-from rke2_acceptance.roll_checks.new_failures import (
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX
+from rke2_acceptance.common.findings.catalog import has_policy
+from rke2_acceptance.common.findings.catalog.policy import Policy
+from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
+from rke2_acceptance.components.etcd.status import EtcdStatus, list_etcd_versions
+from rke2_acceptance.components.nodes.pins import format_pin_line
+from rke2_acceptance.drills.locks import DrillLocks
+from rke2_acceptance.operations.health.registry import HOST_CHECKS
+from rke2_acceptance.operations.roll_checks.context import find_acceptance
+from rke2_acceptance.operations.roll_checks.maintenance import is_repaired
+from rke2_acceptance.operations.roll_checks.new_failures import (
     CounterWatch,
     find_gate_acceptance,
     is_ended_by_upgrade,
     is_left_to_workload_gates,
     is_yet_to_be_repaired,
 )
-from rke2_acceptance.roll_checks.next_node import list_hosts_to_check, may_be_broken
-from rke2_acceptance.rolls.rules import format_skip_option
-from rke2_acceptance.workstation.installation import COMMAND, COMMAND_NAME
+from rke2_acceptance.operations.roll_checks.next_node import list_hosts_to_check, may_be_broken
+from rke2_acceptance.procedures.rolls.rules import format_skip_option
+from rke2_acceptance.records.report.problems import group_by_cause
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    from rke2_acceptance.report.problems import Problem
-    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.operations.roll_checks.context import RollContext
+    from rke2_acceptance.records.report.problems import Problem
 
 _ALL_CHECKS: Final = tuple(check.id for check in CHECKS)
 _MAX_DETAILS: Final = 4

@@ -10,29 +10,29 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.messages.text import (
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, require_no_findings
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.messages.text import (
     find_similar,
     format_first_names,
     quote_argument,
     sanitize,
 )
-from rke2_acceptance.queries.findings import Finding, Fix, require_no_findings
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.roll_checks import skips
-from rke2_acceptance.roll_checks.withdrawal import Withdrawal
-from rke2_acceptance.rolls.events import EventType, RollKind, RollSetting
-from rke2_acceptance.rolls.rules import describe_skipped, format_skip_option, order_nodes
-from rke2_acceptance.rolls.state import RELEASE_LABEL
+from rke2_acceptance.operations.roll_checks import skips
+from rke2_acceptance.operations.roll_checks.withdrawal import Withdrawal
+from rke2_acceptance.procedures.rolls.events import EventType, RollKind, RollSetting
+from rke2_acceptance.procedures.rolls.rules import describe_skipped, format_skip_option, order_nodes
+from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 from rke2_acceptance.session.rolls.procedure import STATE_TITLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.requests import Client
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.rolls.request import RollRequest
     from rke2_acceptance.session.rolls.runner import RollRunner
 

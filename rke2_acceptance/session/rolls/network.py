@@ -7,15 +7,15 @@ from dataclasses import dataclass, replace
 from operator import not_
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.findings.verdicts import CheckFailedError
-from rke2_acceptance.queries.findings import Finding, Findings, Level
-from rke2_acceptance.queries.kube.namespaces import Namespaces
-from rke2_acceptance.queries.kube.pods import Pods
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.roll_checks.network_pods import select_test_namespaces
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.state import NodeStatus
-from rke2_acceptance.sandbox.removal import NamespaceRemover, NamespaceToRemove
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level
+from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
+from rke2_acceptance.cluster.queries.kube.pods import Pods
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.common.findings.verdicts import CheckFailedError
+from rke2_acceptance.drills.sandbox.removal import NamespaceRemover, NamespaceToRemove
+from rke2_acceptance.operations.roll_checks.network_pods import select_test_namespaces
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.session.changes.temporary_objects import open_network_sandbox
 from rke2_acceptance.session.leftovers.objects import may_be_running
 from rke2_acceptance.session.rolls.optional_gates import list_absent_nodes
@@ -23,7 +23,7 @@ from rke2_acceptance.session.rolls.optional_gates import list_absent_nodes
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.operations.roll_checks.context import RollContext
     from rke2_acceptance.session.rolls.request import RollRequest
     from rke2_acceptance.session.run import Run
 
@@ -64,7 +64,7 @@ class RollNetworkTest:
     ) -> list[Finding]:
         """Run the test with new pods, remove them, and return its findings."""
         # Most rolls have no network test, and each of their steps would pay for importing it.
-        from rke2_acceptance.network.check import check_network
+        from rke2_acceptance.operations.network.check import check_network
 
         run = self.run
         signals = run.drills.signal_handler

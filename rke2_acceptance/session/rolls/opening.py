@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.messages.text import format_first_names, sanitize
-from rke2_acceptance.report.rolls import format_roll_title
-from rke2_acceptance.roll_checks.maintenance import explain_refusal
-from rke2_acceptance.rolls.events import EventType, RollKind
-from rke2_acceptance.rolls.rules import order_nodes
-from rke2_acceptance.rolls.state import NodeProgress, Roll
-from rke2_acceptance.rolls.store import create_roll_id
+from rke2_acceptance.common.messages.text import format_first_names, sanitize
+from rke2_acceptance.operations.roll_checks.maintenance import explain_refusal
+from rke2_acceptance.procedures.rolls.events import EventType, RollKind
+from rke2_acceptance.procedures.rolls.rules import order_nodes
+from rke2_acceptance.procedures.rolls.state import NodeProgress, Roll
+from rke2_acceptance.procedures.rolls.store import create_roll_id
+from rke2_acceptance.records.report.rolls import format_roll_title
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.session.rolls.request import RollRequest
 
 _MAX_NAMES, _MAX_NAME_LENGTH = 8, 80

@@ -5,15 +5,15 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import RollKind, RollSetting
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.events import RollKind, RollSetting
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.roll_checks.context import RollContext
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.operations.roll_checks.context import RollContext
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.rolls.request import RollRequest
 
 OPTIONAL_SETTINGS: Final = (RollSetting.CHECKS, RollSetting.NETWORK)

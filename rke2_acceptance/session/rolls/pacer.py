@@ -12,26 +12,26 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.queries.findings import (
+from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     PermanentFinding,
     require_no_findings,
     split_into_findings,
 )
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.prefetch import RefreshingClient
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.roll_checks import plans, upgrade_jobs
-from rke2_acceptance.roll_checks.job_follower import JobFollower
-from rke2_acceptance.roll_checks.pacing import lock_for_roll
-from rke2_acceptance.roll_checks.watch import list_remaining
-from rke2_acceptance.roll_checks.withdrawal import Withdrawal, plan_withdrawal
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.drills.locks import DrillLocks
+from rke2_acceptance.operations.roll_checks import plans, upgrade_jobs
+from rke2_acceptance.operations.roll_checks.job_follower import JobFollower
+from rke2_acceptance.operations.roll_checks.pacing import lock_for_roll
+from rke2_acceptance.operations.roll_checks.watch import list_remaining
+from rke2_acceptance.operations.roll_checks.withdrawal import Withdrawal, plan_withdrawal
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL, NodeStatus
 from rke2_acceptance.session.rolls import steps
 from rke2_acceptance.session.rolls.batches import find_fitting_agent
 from rke2_acceptance.session.rolls.procedure import STATE_TITLE
@@ -41,12 +41,12 @@ from rke2_acceptance.session.state import SIGNAL_HANDLER
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Container
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.drills.plan import PlanningClient
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.roll_checks.context import RollCheck, RollContext
-    from rke2_acceptance.roll_checks.upgrade_jobs import ControllerState
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
+    from rke2_acceptance.operations.roll_checks.upgrade_jobs import ControllerState
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.rolls.runner import RollRunner
 
 T = TypeVar("T")

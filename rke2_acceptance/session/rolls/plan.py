@@ -7,27 +7,27 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.context import collect_findings
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.kube.pods import Pods
+from rke2_acceptance.cluster.queries.ownership import NETWORK_CHECK
+from rke2_acceptance.cluster.queries.prefetch import list_first_requests, sample_once
+from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.components.nodes.path_lookup import list_path_lookups
 from rke2_acceptance.drills.dry_run import RUN_PLACEHOLDER, DryRunLocks
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.plan import PlanningClient, PlanNote
-from rke2_acceptance.health.registry import list_speculative_checks
-from rke2_acceptance.network.plan import plan_network_test
-from rke2_acceptance.queries.context import collect_findings
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.kube.pods import Pods
-from rke2_acceptance.queries.ownership import NETWORK_CHECK
-from rke2_acceptance.queries.prefetch import list_first_requests, sample_once
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.encryption_key import find_rotated_server
-from rke2_acceptance.roll_checks.maintenance import adapt_cluster
-from rke2_acceptance.roll_checks.target import describe_versions
-from rke2_acceptance.roll_checks.withdrawal import plan_withdrawal
-from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind, RollSetting
-from rke2_acceptance.rolls.store import RollStore
-from rke2_acceptance.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
+from rke2_acceptance.operations.health.registry import list_speculative_checks
+from rke2_acceptance.operations.network.plan import plan_network_test
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.encryption_key import find_rotated_server
+from rke2_acceptance.operations.roll_checks.maintenance import adapt_cluster
+from rke2_acceptance.operations.roll_checks.target import describe_versions
+from rke2_acceptance.operations.roll_checks.withdrawal import plan_withdrawal
+from rke2_acceptance.procedures.rolls.events import EventType, RollEvent, RollKind, RollSetting
+from rke2_acceptance.procedures.rolls.store import RollStore
 from rke2_acceptance.session.commands import plan
 from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_anchor
 from rke2_acceptance.session.rolls import optional_gates, procedure, readiness, steps
@@ -39,12 +39,12 @@ if TYPE_CHECKING:
 
     import pytest
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.context import Check
+    from rke2_acceptance.cluster.queries.findings import Finding, Findings
     from rke2_acceptance.drills.plan import PlanEntry
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedure.repeatable import DeclaredGate, RepeatableStep
-    from rke2_acceptance.queries.context import Check
-    from rke2_acceptance.queries.findings import Finding, Findings
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.procedures.model.repeatable import DeclaredGate, RepeatableStep
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.rolls.request import RollRequest
 
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.procedure.run_kinds import list_shared_options
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME, ROLL_TESTS
+from rke2_acceptance.procedures.model.run_kinds import list_shared_options
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.rolls import options
 from rke2_acceptance.session.state import ROLL_MODULES, ROLL_REQUEST
-from rke2_acceptance.workstation.installation import COMMAND_NAME, ROLL_TESTS
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -60,7 +60,7 @@ def pytest_collection_modifyitems(
 
 def _mark_for_listing(items: list[pytest.Item], command: str, action: str) -> None:
     """Give the step's marker to its tests, so that `--collect-only` lists them."""
-    from rke2_acceptance.rolls.events import RollKind
+    from rke2_acceptance.procedures.rolls.events import RollKind
     from rke2_acceptance.session.rolls.procedure import ROLL
 
     tests = {

@@ -6,9 +6,9 @@ from functools import cache
 from importlib import import_module
 from typing import Final
 
-from rke2_acceptance.procedure.gate import Step
-from rke2_acceptance.procedure.repeatable import RepeatableProcedure, RepeatableStep
-from rke2_acceptance.workstation.installation import PACKAGE_DIR, ROLL_TESTS
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, ROLL_TESTS
+from rke2_acceptance.procedures.model.gate import Step
+from rke2_acceptance.procedures.model.repeatable import RepeatableProcedure, RepeatableStep
 
 STATE_TITLE: Final = "The state of the roll allows this step"
 """The title of the gate `STEP.state`, which the session runs ahead of the declared gates."""

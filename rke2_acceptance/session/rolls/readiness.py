@@ -5,20 +5,20 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.messages.text import format_first_names, sanitize
-from rke2_acceptance.procedure.repeatable import StepTasks
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.report.rolls import format_roll_title
-from rke2_acceptance.roll_checks.target import describe_versions
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.common.messages.text import format_first_names, sanitize
+from rke2_acceptance.operations.roll_checks.target import describe_versions
+from rke2_acceptance.procedures.model.repeatable import StepTasks
+from rke2_acceptance.procedures.rolls.events import RollKind
+from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.records.report.rolls import format_roll_title
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.rolls import procedure, steps
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.roll_checks.context import RollContext
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.operations.roll_checks.context import RollContext
+    from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.rolls.runner import RollRunner
 
 # The gates are named, so that one which creates objects or runs a user's code never joins them.

@@ -8,16 +8,16 @@ from datetime import UTC, datetime
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.roll_checks.pacing import require_own_lock
-from rke2_acceptance.roll_checks.plans import format_word
-from rke2_acceptance.roll_checks.watch import list_remaining
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
+from rke2_acceptance.operations.roll_checks.pacing import require_own_lock
+from rke2_acceptance.operations.roll_checks.plans import format_word
+from rke2_acceptance.operations.roll_checks.watch import list_remaining
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL, NodeStatus
+from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.drills import count_down
 from rke2_acceptance.session.rolls import steps

@@ -11,28 +11,28 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from rke2_acceptance.messages.text import (
+from rke2_acceptance.common.messages.text import (
     MAX_ARGUMENT_LENGTH,
     find_similar,
     format_first_names,
     quote_argument,
     sanitize,
 )
-from rke2_acceptance.report.advice import parse_target_options
-from rke2_acceptance.rolls.events import MAINTENANCE_KINDS, PARALLEL_KINDS, RollKind
-from rke2_acceptance.rolls.version import Rke2Version
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME, ROLL_TESTS, SUITE_DIR
+from rke2_acceptance.procedures.rolls.events import MAINTENANCE_KINDS, PARALLEL_KINDS, RollKind
+from rke2_acceptance.procedures.rolls.version import Rke2Version
+from rke2_acceptance.records.report.advice import parse_target_options
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
 from rke2_acceptance.session.rolls.options import (
     GATE_OPTIONS,
     list_actions_of_option,
     list_given_options,
 )
-from rke2_acceptance.workstation.installation import COMMAND_NAME, ROLL_TESTS, SUITE_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 _PARTIAL_SELECTIONS: Final = {
     "keyword": "-k",

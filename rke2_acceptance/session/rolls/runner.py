@@ -10,24 +10,24 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import pytest
 
-from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.health.history import HealthHistory
-from rke2_acceptance.applylog.health.results import is_left_out
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.applylog.state.drills import find_running_drills
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.prefetch import prefetch, sample_once
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.health.boots import list_planned_reboots, list_restore_periods
-from rke2_acceptance.procedure.gate import Gate
-from rke2_acceptance.procedure.procedure import Task
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.queries.prefetch import prefetch, sample_once
-from rke2_acceptance.report import layout
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.skips import leave_out_nodes
-from rke2_acceptance.rolls.events import EventType, RollEvent
-from rke2_acceptance.rolls.state import NodeStatus
+from rke2_acceptance.operations.health.boots import list_planned_reboots, list_restore_periods
+from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.skips import leave_out_nodes
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.model.procedure import Task
+from rke2_acceptance.procedures.rolls.events import EventType, RollEvent
+from rke2_acceptance.procedures.rolls.state import NodeStatus
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.health.history import HealthHistory
+from rke2_acceptance.records.applylog.health.results import is_left_out
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.state.drills import find_running_drills
+from rke2_acceptance.records.report import layout
 from rke2_acceptance.session import marks
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.screen import RowBuffer, Screen
@@ -42,12 +42,12 @@ from rke2_acceptance.session.state import ROLL_CONTEXT, ROLL_MODULES, ROLL_REQUE
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 
-    from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.procedure.repeatable import DeclaredGate, RepeatableStep
-    from rke2_acceptance.queries.prefetch import SpeculativeCheck
-    from rke2_acceptance.queries.requests import Client
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.cluster.queries.prefetch import SpeculativeCheck
+    from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.operations.health.context import HealthContext
+    from rke2_acceptance.procedures.model.repeatable import DeclaredGate, RepeatableStep
+    from rke2_acceptance.procedures.rolls.state import Roll
+    from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.rolls.shared_state import SharedState
     from rke2_acceptance.session.run import Run
 

@@ -4,21 +4,25 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.rolls.state import NodeStatus
-from rke2_acceptance.rolls.store import DamagedRollError, RollConflictError, describe_conflict
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.procedures.rolls.state import NodeStatus
+from rke2_acceptance.procedures.rolls.store import (
+    DamagedRollError,
+    RollConflictError,
+    describe_conflict,
+)
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.session.outcomes import summarize_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from rke2_acceptance.rolls.events import RollEvent
-    from rke2_acceptance.rolls.state import Roll
-    from rke2_acceptance.rolls.store import RollStore
+    from rke2_acceptance.procedures.rolls.events import RollEvent
+    from rke2_acceptance.procedures.rolls.state import Roll
+    from rke2_acceptance.procedures.rolls.store import RollStore
     from rke2_acceptance.session.output.live import LiveLine
 
 T = TypeVar("T")

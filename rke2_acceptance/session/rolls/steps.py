@@ -9,21 +9,21 @@ from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding, format_findings, require_no_findings
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.drills.locks import describe_lock_owner
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding, format_findings, require_no_findings
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
-from rke2_acceptance.roll_checks.outage import GATES_WITHOUT_API, is_outage_repair
-from rke2_acceptance.roll_checks.plans import find_drained_nodes
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType, RollKind
-from rke2_acceptance.rolls.rules import list_nodes_in_transition
-from rke2_acceptance.rolls.state import NodeStatus
+from rke2_acceptance.operations.roll_checks.outage import GATES_WITHOUT_API, is_outage_repair
+from rke2_acceptance.operations.roll_checks.plans import find_drained_nodes
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.events import EventType, RollKind
+from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.procedures.rolls.state import NodeStatus
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.session.rolls import optional_gates, procedure
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, STATE_TITLE
 from rke2_acceptance.session.rolls.shared_state import OutdatedDecisionError
@@ -31,14 +31,14 @@ from rke2_acceptance.session.rolls.shared_state import OutdatedDecisionError
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedure.repeatable import RepeatableStep
-    from rke2_acceptance.queries.findings import Wait
-    from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.queries.requests import Client
-    from rke2_acceptance.roll_checks.context import RollContext
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.findings import Wait
+    from rke2_acceptance.cluster.queries.query import Query
+    from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.operations.roll_checks.context import RollContext
+    from rke2_acceptance.procedures.model.repeatable import RepeatableStep
+    from rke2_acceptance.procedures.rolls.state import Roll
+    from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.rolls.runner import RollRunner
 
 FurtherGates: TypeAlias = "Callable[[RollContext], list[GateRecord]]"

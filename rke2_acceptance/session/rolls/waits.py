@@ -6,22 +6,22 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
-from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.inventory.limits import format_timeout
-from rke2_acceptance.messages.text import format_count, format_duration, shorten
-from rke2_acceptance.queries.findings import FindingsMessage, split_into_findings
-from rke2_acceptance.queries.polling import MeasuredWait, poll_until
-from rke2_acceptance.queries.progress import ProgressDetector
-from rke2_acceptance.report import layout
-from rke2_acceptance.report.findings import format_finding_headline
+from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.findings import FindingsMessage, split_into_findings
+from rke2_acceptance.cluster.queries.polling import MeasuredWait, poll_until
+from rke2_acceptance.cluster.queries.progress import ProgressDetector
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.messages.text import format_count, format_duration, shorten
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.report import layout
+from rke2_acceptance.records.report.findings import format_finding_headline
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from types import TracebackType
 
-    from rke2_acceptance.queries.polling import Clock, Sleep
+    from rke2_acceptance.cluster.queries.polling import Clock, Sleep
     from rke2_acceptance.session.run import Run
 
 T = TypeVar("T")

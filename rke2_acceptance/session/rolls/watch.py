@@ -8,16 +8,15 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, format_findings
+from rke2_acceptance.cluster.queries.polling import Deadline
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.common.messages.text import format_first_names, format_times, sanitize
 from rke2_acceptance.drills.availability.continuous import ContinuousSampler
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.messages.text import format_first_names, format_times, sanitize
-from rke2_acceptance.queries.findings import Finding, Findings, format_findings
-from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.roll_checks import snapshots
-from rke2_acceptance.roll_checks.watch import (
+from rke2_acceptance.operations.roll_checks import snapshots
+from rke2_acceptance.operations.roll_checks.watch import (
     PollingClient,
     ProgressTracker,
     ServerMonitor,
@@ -25,10 +24,11 @@ from rke2_acceptance.roll_checks.watch import (
     list_remaining,
     query_changing_nodes,
 )
-from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.rolls.state import NodeStatus
-from rke2_acceptance.rolls.store import RollStore
+from rke2_acceptance.procedures.rolls import rules
+from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.procedures.rolls.state import NodeStatus
+from rke2_acceptance.procedures.rolls.store import RollStore
+from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.session.rolls import procedure, steps
 from rke2_acceptance.session.rolls.pacer import Pacer, plan_pacing
 from rke2_acceptance.session.rolls.runner import StepCancelledError
@@ -37,11 +37,11 @@ from rke2_acceptance.session.rolls.waits import WaitDisplay
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.drills.plan import PlanningClient
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.roll_checks.context import RollContext
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.operations.roll_checks.context import RollContext
+    from rke2_acceptance.procedures.rolls.state import Roll
+    from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.session.rolls.runner import RollRunner
 
 _ORDER_TITLE: Final = "Servers went one at a time, and before any agent"

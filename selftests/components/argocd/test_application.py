@@ -8,6 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.findings import PermanentFinding
+from rke2_acceptance.cluster.queries.host.clocks import Skew
+from rke2_acceptance.cluster.queries.kube.argocd import ManagedResource
+from rke2_acceptance.cluster.queries.results import ParseError, ReadInterval, Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
@@ -16,11 +21,6 @@ from rke2_acceptance.components.argocd.application import (
     summarize_last_sync,
 )
 from rke2_acceptance.components.argocd.drift import get_deferral_reason
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import PermanentFinding
-from rke2_acceptance.queries.host.clocks import Skew
-from rke2_acceptance.queries.kube.argocd import ManagedResource
-from rke2_acceptance.queries.results import ParseError, ReadInterval, Unknown
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()

@@ -9,6 +9,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
+from rke2_acceptance.cluster.queries.requests import (
+    CommandResult,
+    HttpResponse,
+    KubeGet,
+    NoResponse,
+)
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import parse_application
 from rke2_acceptance.components.argocd.argocd import (
     APPLICATION_CONTROLLER,
@@ -19,11 +29,6 @@ from rke2_acceptance.components.argocd.cli import parse_repositories, parse_vers
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap
 from rke2_acceptance.components.argocd.manifest import parse_digest, parse_manifest_split
 from rke2_acceptance.components.argocd.repository import parse_repository_secrets
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.model import parse_object
-from rke2_acceptance.queries.kube.namespaces import NamespaceObject
-from rke2_acceptance.queries.requests import CommandResult, HttpResponse, KubeGet, NoResponse
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import build_joined_world, build_pod_list
 from selftests.components.world import AT, Reply, wetopi

@@ -7,7 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.cluster.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.results import ReadInterval
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
@@ -23,9 +25,7 @@ from rke2_acceptance.components.argocd.cli import (
 )
 from rke2_acceptance.components.argocd.drift import list_drift_candidates
 from rke2_acceptance.components.argocd.repository import check_repository_connected
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import CommandResult
-from rke2_acceptance.queries.results import ReadInterval
+from rke2_acceptance.records.applylog.redaction.redact import redact
 from selftests.components.argocd.test_application import CLOCK, CLUSTER, NOW, URL
 from selftests.components.argocd.test_drift import RESTORED, make_tracker
 from selftests.components.argocd.test_repository import (

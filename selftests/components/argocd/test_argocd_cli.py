@@ -7,6 +7,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.cli import (
     ArgoCdVersions,
     check_argocd_versions,
@@ -14,8 +16,6 @@ from rke2_acceptance.components.argocd.cli import (
     parse_versions,
     redact_url_credential,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import ParseError, Unknown
 from selftests.components.argocd.test_application import CLUSTER
 
 GOOD = "v3.4.8+1a2b3c4.dirty"

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.manifest import (
     SPLIT_LINES_PATTERN,
     Manifest,
@@ -16,7 +17,6 @@ from rke2_acceptance.components.argocd.manifest import (
     check_argocd_manifest,
     parse_manifest_split,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.lab.components.argocd.manifest import build_argocd_manifest
 from selftests.components.argocd.test_application import CLUSTER
 

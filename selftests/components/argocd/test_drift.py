@@ -6,6 +6,10 @@ from itertools import product
 
 import pytest
 
+from rke2_acceptance.cluster.queries.json_models import convert_json
+from rke2_acceptance.cluster.queries.kube.argocd import ApplicationStatus, ManagedResource
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.drift import (
     SelfHealTracker,
     get_deferral_reason,
@@ -13,10 +17,6 @@ from rke2_acceptance.components.argocd.drift import (
     list_drift_candidates,
 )
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.json_models import convert_json
-from rke2_acceptance.queries.kube.argocd import ApplicationStatus, ManagedResource
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.argocd.test_application import (
     CLOCK,
     CLUSTER,

@@ -8,6 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.clocks import Skew
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.cli import (
     RepositoryList,
     parse_repositories,
@@ -18,9 +21,6 @@ from rke2_acceptance.components.argocd.repository import (
     check_repository_connected,
     parse_repository_secrets,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.host.clocks import Skew
-from rke2_acceptance.queries.results import ParseError, Unknown
 from selftests.components.argocd.test_application import CLOCK, CLUSTER, READ, URL, at
 
 EXPECTED_SECRET = RepositorySecret("repo-infra-https", URL, "git", True, True, False)

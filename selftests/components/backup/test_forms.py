@@ -6,10 +6,10 @@ from base64 import encodebytes
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Level
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.backup import verify
 from rke2_acceptance.components.backup.saved_token import read_saved_token
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Level
 from selftests.components.backup import builder
 
 SNAPSHOT = builder.build_snapshot()

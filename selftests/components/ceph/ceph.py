@@ -6,12 +6,12 @@ import json
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from selftests.components.world import AT, wetopi
-from selftests.sandbox.fake_api import FakeApi
+from selftests.drills.sandbox.fake_api import FakeApi
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 VOLUMES = "/api/v1/persistentvolumes"
 DRIVERS = "/api/v1/namespaces/kube-system/pods"

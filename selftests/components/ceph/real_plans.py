@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from machines import tofu, tofu_builtin
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.new_nic import check_plan_adds_one_nic, summarize_tofu_plan
 from rke2_acceptance.components.ceph.tofu_plan import TofuPlans
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from selftests.components.world import wetopi
 
 if TYPE_CHECKING:

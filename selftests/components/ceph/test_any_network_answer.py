@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
 from rke2_acceptance.components.ceph.network.ceph_routing import parse_routing_variables
 from rke2_acceptance.components.ceph.network.ping import (
@@ -21,7 +22,6 @@ from rke2_acceptance.components.ceph.network.routes import (
     parse_routes,
     parse_single_route,
 )
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.ceph.test_network_verdicts import (
     CEPH_ADDRESS,
     CLUSTER,

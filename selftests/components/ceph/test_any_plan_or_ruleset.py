@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.firewall import (
     check_ceph_traffic_forwarded,
     check_nat_limited_to_wan,
@@ -17,7 +18,6 @@ from rke2_acceptance.components.ceph.new_nic import check_plan_adds_one_nic, sum
 from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.ceph.network import CephLan
 from rke2_acceptance.lab.components.ceph.tools import build_gateway_ruleset
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.ceph.test_forwarding import (
     BACK,
     BY_MAP,

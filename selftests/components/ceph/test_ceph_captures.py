@@ -4,6 +4,10 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.network.address_conflicts import ArpProbes, parse_arping
 from rke2_acceptance.components.ceph.network.hops import (
     Traceroutes,
@@ -13,10 +17,6 @@ from rke2_acceptance.components.ceph.network.hops import (
 from rke2_acceptance.components.ceph.network.routes import NoRoute, Route, parse_route_lookup
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
 from rke2_acceptance.components.nodes.network import read_ping_result
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.host.tcp import TcpResult
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.capture_client import CaptureClient, build_command_result
 from selftests.components.captured import Captured, find_captures, load_captures
 from selftests.components.world import wetopi

@@ -2,6 +2,9 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog, parse_container_log
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
 from rke2_acceptance.components.ceph.csi.settings import (
     CSI_CONFIG_PATHS,
@@ -11,9 +14,6 @@ from rke2_acceptance.components.ceph.csi.settings import (
     parse_ceph_user,
     parse_csi_config_file,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.pod_logs import PodLog, parse_container_log
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.world import wetopi
 
 VOLUME_NAMES = ("claim-1", "pvc-1111", "csi-vol-2222")

@@ -5,11 +5,11 @@ from contextlib import nullcontext
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.logs import require_no_lost_logs
 from rke2_acceptance.components.pods.system_components import check_csi_pods_running
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.kube.pods import parse_selected_pods
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()

@@ -2,6 +2,7 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.ceph.network.ceph_routing import (
     CephRouting,
     RoutingConfig,
@@ -9,7 +10,6 @@ from rke2_acceptance.components.ceph.network.ceph_routing import (
     summarize_gate_order,
 )
 from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.capture_client import CaptureClient
 from selftests.components.captured import Captured
 from selftests.components.world import wetopi

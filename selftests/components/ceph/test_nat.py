@@ -4,11 +4,11 @@ import json
 
 import pytest
 
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.network.firewall import check_nat_limited_to_wan
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.ceph.test_forwarding import CLUSTER, LAN, SADDR, match, target
 from selftests.components.gate_runner import get_check_verdict
 

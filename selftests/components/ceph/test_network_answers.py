@@ -8,6 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
 from rke2_acceptance.components.ceph.network.ceph_routing import (
     RoutingVariables,
@@ -27,8 +29,6 @@ from rke2_acceptance.components.ceph.network.routes import (
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
 from rke2_acceptance.components.ceph.tofu_plan import parse_tofu_plan
 from rke2_acceptance.lab.components.ceph import tofu
-from rke2_acceptance.queries.host.tcp import TcpResult
-from rke2_acceptance.queries.results import ParseError
 from selftests.lab.world import world_at
 
 PARSERS = [

@@ -5,6 +5,9 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.attestations import Attestation
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.network.address_conflicts import (
     check_address_as_attested,
     get_attested_address,
@@ -34,9 +37,6 @@ from rke2_acceptance.components.ceph.network.routes import (
     parse_routes,
 )
 from rke2_acceptance.components.nodes.network import PingResult
-from rke2_acceptance.findings.attestations import Attestation
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.gate_runner import get_check_verdict
 from selftests.components.world import wetopi
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.ceph.network.ping import Pings, ReversePathFilter
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.capture_client import CaptureClient
 from selftests.components.captured import Captured, find_captures
 from selftests.components.world import Reply, World, wetopi

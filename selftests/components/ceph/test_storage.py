@@ -8,6 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.inventory.cluster import ProxmoxNode
+from rke2_acceptance.cluster.queries.findings import format_findings
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog, parse_container_log
+from rke2_acceptance.cluster.queries.kube.storage import StorageClass
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
 from rke2_acceptance.components.ceph.csi.settings import (
     parse_ceph_user,
@@ -22,14 +30,6 @@ from rke2_acceptance.components.ceph.csi.volumes import (
     parse_volume,
     parse_volumes,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import ProxmoxNode
-from rke2_acceptance.queries.findings import format_findings
-from rke2_acceptance.queries.kube.model import parse_object
-from rke2_acceptance.queries.kube.pod_logs import PodLog, parse_container_log
-from rke2_acceptance.queries.kube.storage import StorageClass
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import ParserFuzzTests, quick
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import build_joined_world

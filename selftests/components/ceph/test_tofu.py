@@ -5,6 +5,8 @@ import re
 
 import pytest
 
+from rke2_acceptance.common.findings.attestations import Attestation
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.new_nic import (
     check_plan_adds_one_nic,
     get_attribute,
@@ -14,8 +16,6 @@ from rke2_acceptance.components.ceph.new_nic import (
     summarize_tofu_plan,
 )
 from rke2_acceptance.components.ceph.tofu_plan import parse_tofu_plan
-from rke2_acceptance.findings.attestations import Attestation
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from rke2_acceptance.lab.components.ceph import tofu
 from selftests.components.gate_runner import get_check_verdict
 from selftests.components.world import wetopi

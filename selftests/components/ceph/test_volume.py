@@ -2,14 +2,14 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import format_findings
+from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import CLAIM_STEP
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import format_findings
-from rke2_acceptance.queries.requests import HttpResponse, KubeGet
 from selftests.components.ceph.ceph import CephApi, driver
 from selftests.components.world import AT
-from selftests.sandbox.fake_api import RUN, as_running
+from selftests.drills.sandbox.fake_api import RUN, as_running
 
 NAME = f"ceph-rbd-test-{RUN.lower()}"
 STEPS = ("bound", "b", "c", "d")

@@ -6,6 +6,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.git import (
+    parse_commit_id,
+    parse_git_boolean,
+    parse_git_status,
+)
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult, parse_port_probes
+from rke2_acceptance.cluster.queries.kube.model import parse_unique_list
+from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.cilium.endpoints import parse_cilium_endpoints, parse_running_pods
 from rke2_acceptance.components.cilium.health import parse_agent_health
 from rke2_acceptance.components.cilium.release import parse_cilium_config, parse_helm_releases
@@ -14,11 +23,6 @@ from rke2_acceptance.components.preconditions.bastion import (
     parse_hosts_json_stat,
     parse_tool_version,
 )
-from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
-from rke2_acceptance.queries.host.tcp import TcpResult, parse_port_probes
-from rke2_acceptance.queries.kube.model import parse_unique_list
-from rke2_acceptance.queries.kube.workloads import DaemonSet
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import ParserFuzzTests, quick
 from selftests.components.installed import (
     COMMIT,

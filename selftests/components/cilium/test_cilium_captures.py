@@ -4,11 +4,11 @@ import json
 
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import CommandResult, NoResponse
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium import hubble
 from rke2_acceptance.components.cilium.hubble import parse_flows
 from rke2_acceptance.components.cilium.status import CiliumStatus
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import CommandResult, NoResponse
 from selftests.components.captured import ReplayClient, find_capture_by_title
 from selftests.components.cilium.verdicts import expect
 from selftests.components.installed import OPS, STATUS

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.findings.verdicts import Verdict
+from rke2_acceptance.common.findings.verdicts import Verdict
 from selftests.components.cilium.verdicts import expect
 from selftests.components.gate_runner import run_gate
 from selftests.components.installed import build_cilium_world

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.connectivity import (
     Action,
     ConnectivityReport,
@@ -11,7 +12,6 @@ from rke2_acceptance.components.cilium.connectivity import (
     check_connectivity_passed,
     summarize_connectivity_test,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.cilium.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED
 from selftests.components.cilium.test_connectivity import parse_output
 

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.cilium.hubble import (
     FlowEndpoint,
     Flows,
@@ -14,7 +15,6 @@ from rke2_acceptance.components.cilium.hubble import (
     parse_flows,
     parse_hubble_status,
 )
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import VALUES
 
 # cilium/cilium, hubble/pkg/printer/printer_test.go.

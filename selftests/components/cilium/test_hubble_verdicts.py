@@ -7,6 +7,10 @@ from functools import partial
 import pytest
 from msgspec import structs
 
+from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
+from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.hubble import (
     PORT_FORWARD_FAILED_STATUS,
     Flow,
@@ -20,10 +24,6 @@ from rke2_acceptance.components.cilium.hubble import (
     check_relay_reaches_all_nodes,
     summarize_flows,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.nodes import parse_nodes
-from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.requests import HostCommand
 from selftests.components.cilium.test_hubble import DENIED, WITH_NODES
 from selftests.components.gate_runner import FakeClock
 from selftests.components.texts import items, node_object

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from selftests.sandbox.fake_api import RUN, FakeApi
-from selftests.sandbox.run_gate import run_gate
+from selftests.drills.sandbox.fake_api import RUN, FakeApi
+from selftests.drills.sandbox.run_gate import run_gate
 
 RUN_NAME = RUN.lower()
 WEB_POD = f"rke2-acceptance-netpol-{RUN_NAME}/web-{RUN_NAME}"

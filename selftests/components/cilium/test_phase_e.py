@@ -6,9 +6,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.findings.verdicts import Verdict
-from rke2_acceptance.queries.requests import KubeExec, KubeGet
-from rke2_acceptance.runbook.tables import phase_e
+from rke2_acceptance.cluster.queries.requests import KubeExec, KubeGet
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.runbook.tables import phase_e
 from selftests.components.fuzzing import replace_random_json_value
 from selftests.components.gate_runner import list_declared_queries, record_queries_used, run_gate
 from selftests.components.installed import LIST, OPS, STATUS, build_cilium_world, release, status

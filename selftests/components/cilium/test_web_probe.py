@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput
 from rke2_acceptance.components.cilium.network_policy import Reachability, parse_wget_attempt
-from rke2_acceptance.queries.kube.pod_exec import ExecOutput
 
 TIMED_OUT = "wget: download timed out\n"
 

@@ -2,6 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.control_plane.outage import (
     Mounts,
     Ports,
@@ -11,8 +13,6 @@ from rke2_acceptance.components.control_plane.outage import (
     parse_listeners,
     parse_mounts,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.drill_world import SILENT, build_drill_world, node
 from selftests.components.world import Reply
 

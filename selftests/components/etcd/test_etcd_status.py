@@ -5,6 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.status import (
     MAX_RAFT_LAG_ENTRIES,
     EtcdStatus,
@@ -13,9 +16,6 @@ from rke2_acceptance.components.etcd.status import (
     check_etcd_voter_condition,
     parse_member_statuses,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.results import ParseError, Unknown
 from selftests.components.captured import find_captures
 from selftests.components.drill_world import build_drill_world
 from selftests.components.texts import ADDRESSES, CPS, GET_NODES, IDS, items, node_object

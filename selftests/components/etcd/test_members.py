@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.etcd import Etcd
 from rke2_acceptance.components.etcd.status import MemberState
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.roll_checks.etcd import check_leader_and_alarms
+from rke2_acceptance.operations.roll_checks.etcd import check_leader_and_alarms
 from selftests.components.texts import etcdctl
 from selftests.components.world import Reply, healthy
 

@@ -6,15 +6,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.files import parse_sha256sum, quote_path
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.snapshot_files import (
     SnapshotFiles,
     parse_available_bytes,
     parse_snapshot_stat,
     parse_trailer,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.host.files import parse_sha256sum, quote_path
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.drill_world import build_drill_world, node
 from selftests.components.world import Reply
 

@@ -8,6 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.snapshots import (
     ListedSnapshot,
     Snapshots,
@@ -19,9 +22,6 @@ from rke2_acceptance.components.etcd.snapshots import (
     parse_snapshot_list,
     parse_snapshot_name,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.queries.results import ParseError
 from selftests.components import k3s
 from selftests.components.drill_world import build_drill_world, node
 from selftests.components.world import Reply

@@ -1,13 +1,13 @@
 """Parses the text of a configuration file as the suite does with a node's file."""
 
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     merge_rke2_configs,
     parse_config_file,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import ParseError
 
 
 def parse_config(text):

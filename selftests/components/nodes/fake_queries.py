@@ -4,17 +4,17 @@ from dataclasses import replace
 from fnmatch import fnmatch
 from types import SimpleNamespace
 
+from rke2_acceptance.cluster.queries.context import collect_findings
+from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.rke2_config import CONFIG_PATH
 from rke2_acceptance.components.nodes.startup import UnitSettings, parse_settings
 from rke2_acceptance.components.nodes.unit_file import Service
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.context import collect_findings
-from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.nodes.stock_hosts import CLUSTER, SERVER
-from selftests.rolls.test_store import NOW
+from selftests.procedures.rolls.test_store import NOW
 
 BINARY = "/usr/bin/rke2"
 UNIT = UnitSettings(Service(((BINARY, "server"),), {}), BINARY, BINARY)

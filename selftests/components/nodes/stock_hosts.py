@@ -5,8 +5,8 @@ import json
 from rke2_acceptance.components.nodes.setting_values import reduce_settings
 from rke2_acceptance.components.nodes.start_rules.host import Host
 from rke2_acceptance.components.nodes.start_rules.host_facts import HostFacts
-from rke2_acceptance.rolls.version import Rke2Version
-from selftests.rolls.test_skips import CLUSTER
+from rke2_acceptance.procedures.rolls.version import Rke2Version
+from selftests.operations.rolls.test_skips import CLUSTER
 
 SERVER = CLUSTER.control_planes[0]
 AGENT = CLUSTER.workers[0]

@@ -2,8 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.polling import check_eventually, node_ready_policy, poll_until
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, StableReadinessCheck
-from rke2_acceptance.queries.polling import check_eventually, node_ready_policy, poll_until
 from selftests.components.gate_runner import FakeClock, run_gate
 from selftests.components.joined import LIST_NODES, LONG_AGO, at, build_joined_world
 from selftests.components.world import Reply

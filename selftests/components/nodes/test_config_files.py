@@ -8,6 +8,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError, value_or_unknown
 from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
@@ -15,7 +16,6 @@ from rke2_acceptance.components.nodes.rke2_config import (
 )
 from rke2_acceptance.components.nodes.setting_values import reduce_settings
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.queries.results import ParseError, value_or_unknown
 from selftests.components.nodes.config_text import parse_config
 from selftests.components.real_shell import ShellClient
 from selftests.components.world import Reply, build_result, wetopi

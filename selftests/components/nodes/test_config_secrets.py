@@ -10,10 +10,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.cluster.queries import secrets as secret_registry
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes import rke2_config
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries import secrets as secret_registry
 from selftests.components.texts import CONFIG, startup_replies
 from selftests.components.world import Reply, build_result, wetopi
 from selftests.session.suite import ROOT, environment

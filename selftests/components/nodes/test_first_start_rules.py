@@ -4,12 +4,12 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.context import collect_findings
+from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.components.nodes.start_rules import host_rules
-from rke2_acceptance.queries.context import collect_findings
-from rke2_acceptance.queries.findings import Level
 from selftests.components.nodes.stock_hosts import NETFILTER_MODULES, SERVER, build_host
 from selftests.components.nodes.test_host_rules import FAIL, WARN, WITH_DATA, describe, judge
-from selftests.rolls.test_gate_refusals import run_check
+from selftests.operations.rolls.test_gate_refusals import run_check
 
 RHEL_10 = {f"module-{name}": (1, "") for name in NETFILTER_MODULES}
 WITHOUT_PROXY = {"disable-kube-proxy": "true"}

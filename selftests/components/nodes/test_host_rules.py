@@ -9,6 +9,12 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.access import Rke2Paths
+from rke2_acceptance.cluster.queries.context import collect_findings
+from rke2_acceptance.cluster.queries.findings import Level
+from rke2_acceptance.cluster.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.start_rules import host_rules
 from rke2_acceptance.components.nodes.start_rules.host_facts import (
     HostFacts,
@@ -20,12 +26,6 @@ from rke2_acceptance.components.nodes.start_rules.host_rules import HOST_RULES, 
 from rke2_acceptance.components.nodes.start_rules.server_url import check_join_url
 from rke2_acceptance.components.nodes.startup import StartupSettings, parse_unit_settings
 from rke2_acceptance.components.nodes.unit_file import Service
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.access import Rke2Paths
-from rke2_acceptance.queries.context import collect_findings
-from rke2_acceptance.queries.findings import Level
-from rke2_acceptance.queries.requests import CommandResult
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.nodes.stock_hosts import (
     AGENT,
     APPARMOR,
@@ -42,9 +42,9 @@ from selftests.components.nodes.stock_hosts import (
     routes,
     units,
 )
-from selftests.health.harness import ROOT
-from selftests.rolls.test_gate_refusals import run_check
-from selftests.rolls.test_store import NOW as SENT_AT
+from selftests.operations.health.harness import ROOT
+from selftests.operations.rolls.test_gate_refusals import run_check
+from selftests.procedures.rolls.test_store import NOW as SENT_AT
 
 FAIL = "FAIL"
 WARN = "WARN"

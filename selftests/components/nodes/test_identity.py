@@ -4,8 +4,8 @@ import hashlib
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.identity import Identity
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.texts import CA, CAT_CA, GET_NAMESPACE, TLS, UID
 from selftests.components.world import Reply, healthy
 

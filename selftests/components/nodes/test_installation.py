@@ -4,8 +4,8 @@ import re
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.installation import Installation
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.real_shell import ShellClient
 from selftests.components.world import Reply, healthy
 

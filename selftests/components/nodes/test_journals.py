@@ -8,15 +8,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.journal import (
     parse_epoch_timestamp,
     parse_journal,
     parse_pod_log,
 )
-from rke2_acceptance.components.restore.journal import check_journal_clean
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import ParseError
-from selftests.components.restore.test_journal import (
+from rke2_acceptance.components.restore_drill.journal import check_journal_clean
+from selftests.components.restore_drill.test_journal import (
     LIMITS,
     POD,
     START,

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.queries.host.files import is_file_missing
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.cluster.queries.host.files import is_file_missing
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 
 MISSING = "stat: cannot stat '/a': No such file or directory (os error 2)\n"
 DENIED = "stat: cannot stat '/b': Permission denied (os error 13)\n"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.queries.requests import ConnectionRejected, KubeGet
+from rke2_acceptance.cluster.queries.requests import ConnectionRejected, KubeGet
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import (
     CLOCK,

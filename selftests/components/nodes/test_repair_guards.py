@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.access import Login, Rke2Paths
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes import killall
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards
 from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE, Startup
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.access import Login, Rke2Paths
 from selftests.components.nodes.fake_queries import (
     NO_ANSWER,
     assert_findings,

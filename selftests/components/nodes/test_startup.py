@@ -5,14 +5,14 @@ import hashlib
 import pytest
 import yaml
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.setting_keys import is_credential
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.real_shell import ShellClient
-from selftests.health.harness import load_example
+from selftests.operations.health.harness import load_example
 
 CLUSTER = load_example("load-balancer")
 SERVER = CLUSTER.node("server-1")

@@ -2,8 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.components.nodes.start_rules.host_rules import check_host
-from rke2_acceptance.queries.findings import Level
 from selftests.components.nodes.stock_hosts import (
     AGENT,
     ROCKY,

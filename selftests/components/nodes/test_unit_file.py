@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.startup import parse_unit_settings
 from rke2_acceptance.components.nodes.unit_file import parse_environment_file, parse_service
-from rke2_acceptance.queries.results import ParseError
 
 UNIT = """\
 # /usr/lib/systemd/system/rke2-server.service

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.pods.dns import parse_nslookup
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.captured import load_captures
 
 LOOKUPS = [

@@ -7,10 +7,10 @@ import subprocess
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import HostCommand, NoResponse
-from rke2_acceptance.transport import workstation
-from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse
+from rke2_acceptance.cluster.transport import workstation
+from rke2_acceptance.cluster.transport.errors import TransportError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from selftests.components.world import AT, wetopi
 
 if TYPE_CHECKING:

@@ -8,14 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.files import FileStat
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.ansible_hosts import (
     RenderedInventory,
     check_ansible_inventory,
     parse_ansible_hosts,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.host.files import FileStat
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import quick
 from selftests.components.world import wetopi
 

@@ -9,15 +9,15 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import GroupVars
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.ansible_hosts import (
     AnsibleHosts,
     check_ansible_inventory,
 )
 from rke2_acceptance.components.preconditions.token_file import TokenFiles, check_join_token_file
 from rke2_acceptance.drills.plan import PlanningClient
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import GroupVars
-from rke2_acceptance.queries.host import files
 from rke2_acceptance.session.observers import get_observer_class
 from selftests.components.preconditions.git_helpers import LocalClient, get_outcome, make_checkout
 from selftests.components.preconditions.test_ansible_hosts import CLUSTER, JUMP, LOCAL, vms

@@ -7,14 +7,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.inventory.cluster import GroupVars
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.preconditions.group_variables import (
     AnsibleGroupVariables,
     check_group_vars_match_inventory,
     parse_group_variables,
     summarize_compared_settings,
 )
-from rke2_acceptance.inventory.cluster import GroupVars
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import quick
 from selftests.components.preconditions.git_helpers import LocalClient, get_outcome
 from selftests.components.world import wetopi

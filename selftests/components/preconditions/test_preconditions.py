@@ -5,6 +5,8 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.preconditions.bastion import ToolVersion
 from rke2_acceptance.components.preconditions.group_variables import (
     check_network_settings_consistent,
@@ -13,8 +15,6 @@ from rke2_acceptance.components.preconditions.workstation import (
     WorkstationState,
     check_workstation_ready,
 )
-from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.preconditions.git_helpers import get_outcome
 from selftests.components.world import wetopi
 

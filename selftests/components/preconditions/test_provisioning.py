@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.queries.requests import WORKSTATION
+from rke2_acceptance.cluster.queries.requests import WORKSTATION
 from selftests.components.gate_runner import run_gate
 from selftests.components.installed import (
     ANSIBLE,

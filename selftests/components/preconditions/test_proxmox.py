@@ -9,6 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.inventory.cluster import ProxmoxNode
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown
 from rke2_acceptance.components.preconditions.proxmox import (
     SERVER_DATA_DIRECTORY,
     Proxmox,
@@ -18,9 +21,6 @@ from rke2_acceptance.components.preconditions.proxmox import (
     parse_snapshot_detail,
     parse_snapshot_names,
 )
-from rke2_acceptance.inventory.cluster import ProxmoxNode
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.queries.results import ParseError, Unknown
 from selftests.components.fuzzing import quick
 from selftests.components.world import wetopi
 

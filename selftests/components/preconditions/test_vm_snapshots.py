@@ -5,6 +5,11 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import ProxmoxNode, Vm
+from rke2_acceptance.cluster.queries.host.clocks import Skew
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.attestations import Attestation
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.proxmox import (
     FirstStart,
     ProxmoxSnapshots,
@@ -14,11 +19,6 @@ from rke2_acceptance.components.preconditions.proxmox import (
     require_inaccessible_vms_attested,
     summarize_vm_snapshots,
 )
-from rke2_acceptance.findings.attestations import Attestation
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import ProxmoxNode, Vm
-from rke2_acceptance.queries.host.clocks import Skew
-from rke2_acceptance.queries.results import Unknown
 from selftests.components.world import wetopi
 
 NAME = "pre-rke2-apply"

@@ -6,21 +6,21 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from rke2_acceptance.components.secrets.cleanup_stop import get_repository_credential
-from rke2_acceptance.components.secrets.credential import CredentialCleanup
-from rke2_acceptance.components.secrets.encryption import CONFIG_HASH_ANNOTATION
-from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import DrillContext
-from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.findings.attestations import Attestation
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.requests import (
     CommandResult,
     HostCommand,
     HttpResponse,
     KubeChange,
     NoResponse,
 )
+from rke2_acceptance.common.findings.attestations import Attestation
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.secrets.cleanup_stop import get_repository_credential
+from rke2_acceptance.components.secrets.credential import CredentialCleanup
+from rke2_acceptance.components.secrets.encryption import CONFIG_HASH_ANNOTATION
+from rke2_acceptance.drills.authorization import Authorization
+from rke2_acceptance.drills.context import DrillContext
+from rke2_acceptance.drills.locks import DrillLocks
 from selftests.components.texts import CPS, items, node_object
 from selftests.components.world import AT, wetopi
 

@@ -9,6 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.secrets.at_rest import (
     FAILED_AT_KEY,
     PASSED_AT_KEY,
@@ -24,8 +26,6 @@ from rke2_acceptance.components.secrets.at_rest import (
     require_encryption_checked_first,
     summarize_stored_secret,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()

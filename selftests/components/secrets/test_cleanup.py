@@ -4,7 +4,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, REDACTOR
+from rke2_acceptance.cluster.queries.kube.model import Metadata
+from rke2_acceptance.cluster.queries.kube.nodes import NodeList, RegisteredNode
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.secrets import cleanup_stop as cleanup
 from rke2_acceptance.components.secrets.at_rest import (
     RawEtcdValue,
@@ -20,10 +23,7 @@ from rke2_acceptance.components.secrets.encryption import (
     ClusterEncryption,
     EncryptionStatus,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.model import Metadata
-from rke2_acceptance.queries.kube.nodes import NodeList, RegisteredNode
-from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.records.applylog.redaction.redact import REDACTED_MARKER, REDACTOR
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()

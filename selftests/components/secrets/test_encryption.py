@@ -7,6 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.rke2 import AppliedServers
 from rke2_acceptance.components.secrets.encryption import (
     Encryption,
@@ -15,8 +17,6 @@ from rke2_acceptance.components.secrets.encryption import (
     exclude_pending_servers,
     parse_encryption_status,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.results import ParseError
 from selftests.components import k3s
 from selftests.components.drill_world import build_drill_world
 from selftests.components.texts import CPS, GET_NODES, items, node_object

@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 
-from rke2_acceptance.queries.ownership import RUN_LABEL_KEY
+from rke2_acceptance.cluster.queries.ownership import RUN_LABEL_KEY
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill, Runners
 

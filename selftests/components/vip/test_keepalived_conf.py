@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.vip.keepalived_config import (
     ConfigStatement,
     list_include_patterns,
@@ -13,7 +14,6 @@ from rke2_acceptance.components.vip.keepalived_config import (
     parse_keepalived_config,
     tokenize_line,
 )
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.texts import conf
 
 WORD = st.text(st.characters(codec="utf-8", exclude_characters="\n$~"), min_size=1, max_size=6)

@@ -8,6 +8,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import convert
 
+from rke2_acceptance.cluster.inventory.cluster import Label
+from rke2_acceptance.cluster.queries.kube.model import OwnerReference
+from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
+from rke2_acceptance.cluster.queries.kube.pods import parse_pods
+from rke2_acceptance.cluster.queries.kube.workloads import (
+    Budget,
+    Deployment,
+    ReplicaSet,
+    StatefulSet,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.workers.drain import (
     DrainRun,
     check_drain_succeeded,
@@ -23,12 +34,6 @@ from rke2_acceptance.components.workers.worker_drill import (
     check_node_schedulable,
 )
 from rke2_acceptance.drills.units import TransientUnit
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries.kube.model import OwnerReference
-from rke2_acceptance.queries.kube.nodes import parse_nodes
-from rke2_acceptance.queries.kube.pods import parse_pods
-from rke2_acceptance.queries.kube.workloads import Budget, Deployment, ReplicaSet, StatefulSet
 from selftests.components.captured import find_captures
 from selftests.components.texts import items, node_object, pod_object
 from selftests.components.world import wetopi

@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import Label
+from rke2_acceptance.cluster.queries.kube.model import OwnerReference, parse_list
+from rke2_acceptance.cluster.queries.kube.pods import parse_pods
+from rke2_acceptance.cluster.queries.kube.workloads import Budget, ReplicaSet
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.workers.drain import Drains
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries.kube.model import OwnerReference, parse_list
-from rke2_acceptance.queries.kube.pods import parse_pods
-from rke2_acceptance.queries.kube.workloads import Budget, ReplicaSet
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.drill_world import build_drill_world
-from selftests.components.restore.test_journal import entry
+from selftests.components.restore_drill.test_journal import entry
 from selftests.components.texts import items, pod_object
 from selftests.components.world import Reply
 from selftests.drills.test_drill_units import shown

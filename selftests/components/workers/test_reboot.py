@@ -2,6 +2,12 @@
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import Label
+from rke2_acceptance.cluster.queries.host.machine import MachineIdentity, parse_boot_id
+from rke2_acceptance.cluster.queries.host.units import parse_unit
+from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
+from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.workers.reboot_drill import (
     BootIdentity,
     RebootRun,
@@ -15,12 +21,6 @@ from rke2_acceptance.components.workers.reboot_drill import (
     was_reboot_never_requested,
 )
 from rke2_acceptance.drills.units import TransientUnit
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries.host.machine import MachineIdentity, parse_boot_id
-from rke2_acceptance.queries.host.units import parse_unit
-from rke2_acceptance.queries.kube.nodes import parse_nodes
-from rke2_acceptance.queries.results import ParseError
 from selftests.components.drill_world import build_drill_world
 from selftests.components.texts import items, node_object, unit
 from selftests.components.world import Reply, wetopi

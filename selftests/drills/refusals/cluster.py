@@ -3,7 +3,7 @@
 import json
 from dataclasses import dataclass, field, replace
 
-from rke2_acceptance.queries.requests import (
+from rke2_acceptance.cluster.queries.requests import (
     ApiGet,
     ConnectionRejected,
     KubeGet,

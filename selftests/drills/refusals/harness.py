@@ -14,6 +14,8 @@ from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from functools import cache
 
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.health import HealthChecks
@@ -21,8 +23,6 @@ from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.drills.run_drill import Drill, run_drill
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.undo import NoUndo
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.requests import HostCommand
 from selftests.components.texts import unit
 from selftests.components.world import Reply, World, build_result, wetopi
 from selftests.drills.test_drill_units import shown

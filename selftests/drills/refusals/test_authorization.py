@@ -4,8 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.findings.verdicts import InconclusiveError
 
 
 def authorize(seconds_ago=0):

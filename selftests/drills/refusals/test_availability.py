@@ -6,6 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.transport import errors
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.availability.gaps import (
     AllowedGap,
     check_api_availability,
@@ -14,8 +16,6 @@ from rke2_acceptance.drills.availability.gaps import (
 from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
 from rke2_acceptance.drills.availability.sampler import ApiProbe, BastionProbe
 from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.transport import errors
 from selftests.drills.refusals.harness import run
 from selftests.drills.test_end_of_sampling import measure
 from selftests.drills.test_outages import LIMITS, STEP, after, lane, measured

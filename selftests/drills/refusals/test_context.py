@@ -7,10 +7,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.drills.health import HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.step import Step, StepMode
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
 from selftests.components.world import Reply, wetopi
 from selftests.drills.refusals.harness import (
     FAILED,

@@ -2,8 +2,8 @@
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.secrets.exposed import ENCRYPTED, UID, VERSION, FakeCluster
 from selftests.drills.refusals.harness import raising
 

@@ -6,12 +6,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeChange
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd.argocd import ArgoCd
 from rke2_acceptance.components.argocd.drift import DriftDrill
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.requests import HttpResponse, KubeChange
 from selftests.components.argocd.test_application import CLOCK, application
 from selftests.components.argocd.test_drift import BEFORE, OUT_OF_SYNC, ROW, UNCHANGED, healed
 from selftests.components.joined import not_found_response

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.vip.failover import VipFailover
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
 from selftests.components.texts import ADDRS, BASTION, CPS, CURL, PING, PING_OK
 from selftests.components.world import Reply, assign_vip
 from selftests.drills.refusals.cluster import ClusterHosts

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.step import Step
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.world import Reply
 from selftests.drills.refusals.cluster import UNIT_FILES, ClusterHosts
 from selftests.drills.refusals.harness import NO_RESPONSE, TARGET, StopService, run

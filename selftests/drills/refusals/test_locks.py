@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.world import Reply, World, build_result, wetopi
 from selftests.drills.refusals.harness import FAILURE, NO_RESPONSE, Hosts
 from selftests.drills.test_refusals import SERVER, make_cluster

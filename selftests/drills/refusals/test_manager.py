@@ -7,15 +7,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.cluster.transport.errors import TransportError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.session.changes import drills
 from rke2_acceptance.session.changes.exposed_credentials import open_authorized_context
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
-from rke2_acceptance.transport.errors import TransportError
 from selftests.components.world import Reply
 from selftests.drills.refusals.harness import (
     FAILURE,
@@ -28,9 +28,9 @@ from selftests.drills.refusals.harness import (
     runbook_cluster,
     with_limits,
 )
-from selftests.rolls.test_skips import CLUSTER as WITHOUT_BASTION
-from selftests.rolls.test_store import build_event, build_opening
-from selftests.rolls.test_store_refusals import CLOCK, format_event
+from selftests.operations.rolls.test_skips import CLUSTER as WITHOUT_BASTION
+from selftests.procedures.rolls.test_store import build_event, build_opening
+from selftests.procedures.rolls.test_store_refusals import CLOCK, format_event
 
 GATE = SimpleNamespace(id="X.1")
 with_and_without_bastion = pytest.mark.parametrize(

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import StopMethod
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.inventory.cluster import StopMethod
-from rke2_acceptance.inventory.parts import Part
 from selftests.components.texts import ADDRESSES, ADDRS, CPS, health, listing, member
 from selftests.components.world import Reply, assign_vip, endpoint
 from selftests.drills.refusals.cluster import VOLUME_MOUNTED, ClusterHosts

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.queries.kube.nodes import NodeList, parse_node
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.workstation.installation import EXAMPLES_DIR
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.control_plane.outage_coverage import OutageCoverage
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.queries.kube.nodes import NodeList, parse_node
-from rke2_acceptance.workstation.installation import EXAMPLES_DIR
 from selftests.components.texts import CPS, items, node_object
 from selftests.components.world import Reply, assign_vip
 from selftests.drills.refusals.harness import (

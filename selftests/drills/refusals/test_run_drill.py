@@ -5,14 +5,14 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
 from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
 from rke2_acceptance.drills.health import HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.kube.nodes import Nodes
 from selftests.components.world import Reply
 from selftests.drills.refusals.harness import (
     BOOT_ID,

@@ -4,18 +4,18 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.drills import safety
-from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.drills.step import Step, StepMode
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.access import Login
-from rke2_acceptance.inventory.drill_targets import (
+from rke2_acceptance.cluster.inventory.access import Login
+from rke2_acceptance.cluster.inventory.drill_targets import (
     find_failover_refusal,
     find_reason_not_to_reboot,
     find_reason_not_to_stop,
     find_server_stop_refusal,
     list_workload_nodes,
 )
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.drills import safety
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.step import Step, StepMode
 from selftests.drills.refusals.harness import (
     BOOT_ID,
     NO_RESPONSE,

@@ -5,15 +5,15 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.commands import UNIT_KUBECTL
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.workers import reboot_drill
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.components.workers.worker_drill import UNSCHEDULABLE_TAINT
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.commands import UNIT_KUBECTL
 from selftests.components.joined import LONG_AGO, WORKERS, at, pod_object
 from selftests.components.world import Reply
 from selftests.drills.refusals.cluster import ClusterHosts

@@ -2,8 +2,8 @@
 
 import pytest
 
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.child_process import LabProcess
+from rke2_acceptance.procedures.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.suite import WETOPI
 

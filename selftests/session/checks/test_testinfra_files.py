@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.transport.hostspecs import HostResolver, UnknownHostError
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.transport.hostspecs import HostResolver, UnknownHostError
 from selftests.session.suite import WETOPI, environment, log_lines
 
 SERVERS = ["rke-cp01", "rke-cp02", "rke-cp03"]

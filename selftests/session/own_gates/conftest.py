@@ -4,11 +4,11 @@ from textwrap import dedent
 
 import pytest
 
-from rke2_acceptance import gates
-from rke2_acceptance.gates.sources import read_declarations
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.procedure.declarations import Declarations
-from rke2_acceptance.workstation.installation import EXAMPLES_DIR
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.common.workstation.installation import EXAMPLES_DIR
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.gates.sources import read_declarations
+from rke2_acceptance.procedures.model.declarations import Declarations
 from selftests.session.suite import begin, log_lines, verdicts
 
 HEADER = "import os, pytest; from rke2_acceptance.api import gate, phase\n"

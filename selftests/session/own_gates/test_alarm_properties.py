@@ -16,20 +16,20 @@ from unittest.mock import Mock
 import pytest
 
 from rke2_acceptance.api import CommandDrill, HostCommand, KubeChange, Step, run_drill
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.cluster.transport.host import ClusterHost
+from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.drills.recovery import UndoFailedError
-from rke2_acceptance.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.session.changes import drills
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from rke2_acceptance.session.own_gates import running
 from rke2_acceptance.session.run_state import RunState
-from rke2_acceptance.transport.host import ClusterHost
-from rke2_acceptance.transport.remote_client import RemoteClient
-from selftests.applylog.log_builder import LogBuilder
 from selftests.components.world import Reply, build_result
 from selftests.drills.refusals.harness import PASSING_CHECKS, TARGET, Hosts, Monitor
+from selftests.records.applylog.log_builder import LogBuilder
 
 KEY = "shop.1"
 GATE = Mock(id=KEY, attested=False, code_digest="")

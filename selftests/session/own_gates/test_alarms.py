@@ -6,30 +6,34 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.declarations import DIGEST_FACT, describe_changed_code
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.drills import find_unfinished_drills
-from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.drills.step import format_id_for_unit, format_step_unit_name
-from rke2_acceptance.drills.units import build_transient_unit_request
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.procedure.declarations import Declarations, GateDeclaration, PhaseDeclaration
-from rke2_acceptance.queries.milestones import (
+from rke2_acceptance.cluster.queries.milestones import (
     BEGIN,
     INSPECTED_AFTERWARDS,
     LOCKING,
     RECOVERED,
     RUNNING_TEST,
 )
-from rke2_acceptance.report.advice import get_next_step
-from rke2_acceptance.report.drill_advice import list_undo_steps
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.drills.step import format_id_for_unit, format_step_unit_name
+from rke2_acceptance.drills.units import build_transient_unit_request
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.model.declarations import (
+    Declarations,
+    GateDeclaration,
+    PhaseDeclaration,
+)
+from rke2_acceptance.records.applylog.declarations import DIGEST_FACT, describe_changed_code
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.report.advice import get_next_step
+from rke2_acceptance.records.report.drill_advice import list_undo_steps
 from rke2_acceptance.session.arguments.invocation import FIXTURES_PACKAGE
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.outcomes import NotRunError
-from selftests.applylog.log_builder import IDENTITY, NODES, LogBuilder, build_record
 from selftests.drills.refusals.harness import Hosts, runbook_cluster
 from selftests.drills.refusals.test_manager import build_manager
+from selftests.records.applylog.log_builder import IDENTITY, NODES, LogBuilder, build_record
 
 DECLARATIONS = Declarations(
     (PhaseDeclaration("shop", "The shop", "test_a.py:1"),),

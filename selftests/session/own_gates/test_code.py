@@ -4,7 +4,7 @@ import ast
 
 import pytest
 
-from rke2_acceptance.gates import code
+from rke2_acceptance.procedures.gates import code
 
 HELPER = """
 def read_mode(host):

@@ -3,19 +3,19 @@
 import msgspec
 import pytest
 
-from rke2_acceptance import gates
-from rke2_acceptance.applylog.declarations import describe_changed_gates, keep_removed_gates
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.done_progress import compute_done_progress
-from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.cli import catalog, runbook
-from rke2_acceptance.gates import sources
-from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.inventory.schema.writer import render_inventory
-from rke2_acceptance.procedure.declarations import DeclarationError
-from rke2_acceptance.report.console import format_status_lines
-from rke2_acceptance.report.pages.phases import list_phase_entries
-from selftests.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
+from rke2_acceptance.cluster.inventory.loader import load_inventory
+from rke2_acceptance.cluster.inventory.schema.writer import render_inventory
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.gates import sources
+from rke2_acceptance.procedures.model.declarations import DeclarationError
+from rke2_acceptance.records.applylog.declarations import describe_changed_gates, keep_removed_gates
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.records.report.console import format_status_lines
+from rke2_acceptance.records.report.pages.phases import list_phase_entries
+from selftests.records.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
 
 
 def define(*arguments):

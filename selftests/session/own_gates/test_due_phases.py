@@ -3,10 +3,10 @@
 import msgspec
 import pytest
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.report.console import format_status_lines
-from rke2_acceptance.report.run_summary import build_run_cards
-from selftests.applylog.log_builder import AT, NODES, LogBuilder
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.report.console import format_status_lines
+from rke2_acceptance.records.report.run_summary import build_run_cards
+from selftests.records.applylog.log_builder import AT, NODES, LogBuilder
 from selftests.session.own_gates.test_declarations import decide, define, start_run
 
 OWN_PHASE = "phase('own', 'Own')\n" + define("'own.1'")

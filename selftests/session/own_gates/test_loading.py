@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rke2_acceptance.procedure.declarations import DeclarationError
+from rke2_acceptance.procedures.model.declarations import DeclarationError
 from rke2_acceptance.session.own_gates import loading
 
 ERROR = DeclarationError("gates/broken.py:1", "it is not valid Python")

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.session.order.prerequisite_cache import PrerequisiteCache
-from selftests.applylog.log_builder import LogBuilder
+from selftests.records.applylog.log_builder import LogBuilder
 from selftests.session.own_gates.test_declarations import decide, define, evaluate, start_run
 
 RUNBOOK = "phase('one', 'One'); phase('two', 'Two', after='one')\n" + define("'one.1'", "'two.1'")

@@ -7,9 +7,9 @@ import yaml
 from kubernetes.dynamic.discovery import LazyDiscoverer
 from kubernetes.dynamic.exceptions import ResourceNotFoundError
 
-from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.applylog.redaction.replies import learn_from_reply
-from rke2_acceptance.queries import secrets
+from rke2_acceptance.cluster.queries import secrets
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.redaction.replies import learn_from_reply
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
 from rke2_acceptance.session.own_gates.rehearsal import (
     collect_missing_kinds,

@@ -4,7 +4,7 @@ import pytest
 from testinfra.backend.base import CommandResult
 from testinfra.modules.service import Service
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.session.checks.truth_values import refuse_bare_objects
 
 RESULT = CommandResult(None, 1, b"false", b"", b"")

@@ -7,16 +7,16 @@ import shlex
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import format_times, sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, format_findings
-from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, format_findings
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_times, sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rke2_acceptance.queries.kube.pod_logs import LogEntry, PodLog
-    from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.cluster.queries.kube.pod_logs import LogEntry, PodLog
+    from rke2_acceptance.cluster.queries.kube.pods import PodList
 
 _ERROR_TEXT: Final = re.compile(r"rpc error: code = |GRPC error: |panic: ")
 _GRPC_RESPONSE: Final = "GRPC response: "

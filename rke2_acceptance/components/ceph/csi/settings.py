@@ -8,25 +8,30 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.host.git import build_git_command
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.configuration import Secret
+from rke2_acceptance.cluster.queries.kube.model import decode
+from rke2_acceptance.cluster.queries.kube.storage import StorageClass
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, KubeGet
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    excerpt,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph, require_inventory_key
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.host.git import build_git_command
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.configuration import Secret
-from rke2_acceptance.queries.kube.model import decode
-from rke2_acceptance.queries.kube.storage import StorageClass
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import WORKSTATION, KubeGet
-from rke2_acceptance.queries.results import Unknown, excerpt, require_executed, require_success
 
 if TYPE_CHECKING:
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.common.findings.attestations import Attestation
 
 CSI_CONFIG_PATHS: Final = (
     "kubernetes/ceph-csi/values.yaml",

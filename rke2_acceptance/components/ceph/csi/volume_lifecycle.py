@@ -12,6 +12,15 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
+from rke2_acceptance.cluster.queries.kube.pod_logs import PodLogs
+from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import KUBERNETES, KubeGet, format_kube_request
+from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.logs import require_no_lost_logs, require_no_restarts
 from rke2_acceptance.components.ceph.csi.volumes import (
     CLAIM_STEP,
@@ -30,25 +39,16 @@ from rke2_acceptance.components.ceph.csi.volumes import (
 )
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.pods.system_components import Components
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
-from rke2_acceptance.queries.kube.pod_logs import PodLogs
-from rke2_acceptance.queries.ownership import format_run_scoped_name
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import KUBERNETES, KubeGet, format_kube_request
-from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.sandbox import manifests
-from rke2_acceptance.sandbox.manifests import build_delete_request, parse_uid
+from rke2_acceptance.drills.sandbox import manifests
+from rke2_acceptance.drills.sandbox.manifests import build_delete_request, parse_uid
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.queries.kube.pod_logs import PodLog
-    from rke2_acceptance.queries.kube.pods import PodList
-    from rke2_acceptance.queries.kube.storage import Claim
-    from rke2_acceptance.sandbox.sandbox import Sandbox
+    from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
+    from rke2_acceptance.cluster.queries.kube.pods import PodList
+    from rke2_acceptance.cluster.queries.kube.storage import Claim
+    from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _MOUNT_PATH: Final = "/mnt/data"
 _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"

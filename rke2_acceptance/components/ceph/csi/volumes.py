@@ -13,22 +13,28 @@ from urllib.parse import quote
 
 from msgspec import Meta
 
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    format_findings,
+)
+from rke2_acceptance.cluster.queries.host import files
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.model import parse_list, parse_object
+from rke2_acceptance.cluster.queries.kube.storage import Claim, PersistentVolume
+from rke2_acceptance.cluster.queries.query import NotQueried, Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.results import excerpt, parse_stdout, require_success
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, format_findings
-from rke2_acceptance.queries.host import files
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.model import parse_list, parse_object
-from rke2_acceptance.queries.kube.storage import Claim, PersistentVolume
-from rke2_acceptance.queries.query import NotQueried, Observer, Query, query
-from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.queries.results import excerpt, parse_stdout, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 CLAIM_STEP: Final = "claim a volume"
 """The logged step after which a volume may exist. The state `done` means that none remains."""

@@ -7,6 +7,17 @@ from contextlib import suppress
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    parse_stdout,
+    require_executed,
+    require_known,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
     require_ceph_network,
@@ -15,21 +26,10 @@ from rke2_acceptance.components.ceph.inventory_keys import (
 from rke2_acceptance.components.ceph.network.ceph_routing import ADDRESS_VARIABLE, RoutingConfig
 from rke2_acceptance.components.ceph.network.routes import Interface, Routes
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
-from rke2_acceptance.queries.results import (
-    ParseError,
-    parse_stdout,
-    require_executed,
-    require_known,
-)
 
 if TYPE_CHECKING:
-    from rke2_acceptance.findings.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.common.findings.attestations import Attestation
 
 _ARP_REPLY: Final = re.compile(
     r"(?:Unicast|Broadcast) reply from (?P<address>[0-9.]+) \[(?P<mac>[0-9A-Fa-f:]{17})\].*"

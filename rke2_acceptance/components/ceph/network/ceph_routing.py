@@ -12,20 +12,20 @@ from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Interface
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
-from rke2_acceptance.components.ceph.problems import build_inconclusive_error
-from rke2_acceptance.components.preconditions import checkouts
-from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.host.git import build_git_command, parse_commit_id
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import CommandResult, Result
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.host.git import build_git_command, parse_commit_id
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     parse_stdout,
     require_executed,
     require_success,
 )
+from rke2_acceptance.components.ceph.problems import build_inconclusive_error
+from rke2_acceptance.components.preconditions import checkouts
+from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

@@ -16,6 +16,10 @@ from ipaddress import IPv4Network
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.results import excerpt, require_known
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
     require_ceph_network,
@@ -38,16 +42,12 @@ from rke2_acceptance.components.ceph.network.nftables import (
     split_concatenation,
 )
 from rke2_acceptance.components.ceph.network.routes import Interface, find_lan_interface
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
-from rke2_acceptance.queries.results import excerpt, require_known
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster
     from rke2_acceptance.components.ceph.network.routes import HostRoutes
-    from rke2_acceptance.inventory.cluster import Ceph, Cluster
 
 FORWARD_CHAIN: Final = "inet wetopi_filter forward"
 """The chain that the role nat_gateway renders (runbook, F1 gate c)."""

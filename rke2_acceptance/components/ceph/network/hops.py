@@ -7,17 +7,10 @@ from functools import partial
 from re import Pattern
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
-from rke2_acceptance.components.ceph.network.routes import HostRoutes, Interface, NoRoute
-from rke2_acceptance.components.ceph.problems import (
-    Problems,
-    build_inconclusive_error,
-    collect_node_monitor_findings,
-)
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
-from rke2_acceptance.queries.results import (
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
+from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     excerpt,
@@ -25,12 +18,19 @@ from rke2_acceptance.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
+from rke2_acceptance.components.ceph.network.routes import HostRoutes, Interface, NoRoute
+from rke2_acceptance.components.ceph.problems import (
+    Problems,
+    build_inconclusive_error,
+    collect_node_monitor_findings,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
     from ipaddress import IPv4Address
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 # These errors come from an incompatible traceroute, or from one that requires root (BusyBox).
 _UNUSABLE_TRACEROUTE: Final = re.compile(

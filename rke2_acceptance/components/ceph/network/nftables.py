@@ -12,12 +12,12 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Network, collapse_addresses, summarize_address_range
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
+from rke2_acceptance.cluster.queries.findings import Diagnose
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import ParseError, parse_stdout, require_success
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.ceph.inventory_keys import require_gateway
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, parse_stdout, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

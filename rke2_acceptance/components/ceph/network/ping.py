@@ -7,6 +7,25 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+)
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
+from rke2_acceptance.cluster.queries.requests import HostCommand, Result
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_success,
+    value_or_unknown,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
     list_node_monitor_pairs,
     require_ceph,
@@ -19,25 +38,12 @@ from rke2_acceptance.components.ceph.problems import (
     collect_node_monitor_findings,
 )
 from rke2_acceptance.components.nodes.network import PingResult, read_ping_result
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.query import Observer, Query, Uncached, query
-from rke2_acceptance.queries.requests import HostCommand, Result
-from rke2_acceptance.queries.results import (
-    ParseError,
-    Unknown,
-    excerpt,
-    parse_stdout,
-    require_executed,
-    require_success,
-    value_or_unknown,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from ipaddress import IPv4Address
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 MAX_PAYLOAD_BYTES: Final = 1472
 """The ping payload that makes a 1500-byte packet, with 20 bytes of IPv4 and 8 of ICMP header."""

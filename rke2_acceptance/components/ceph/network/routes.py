@@ -9,6 +9,21 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec import UNSET, UnsetType
 
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    Unknown,
+    parse_stdout,
+    require_executed,
+    require_success,
+    stderr_reason,
+    value_or_unknown,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
     require_ceph_network,
@@ -24,27 +39,12 @@ from rke2_acceptance.components.ceph.problems import (
 from rke2_acceptance.components.preconditions.group_variables import (
     check_network_settings_consistent,
 )
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.messages.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
-from rke2_acceptance.queries.host.partial_results import parse_or_unknown
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import (
-    ParseError,
-    Unknown,
-    parse_stdout,
-    require_executed,
-    require_success,
-    stderr_reason,
-    value_or_unknown,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster, Gateway
-    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway
+    from rke2_acceptance.cluster.queries.requests import Result
 
 _MAX_ROUTE_LENGTH: Final = 200
 _DEFAULT_NETWORK: Final = IPv4Network("0.0.0.0/0")

@@ -5,23 +5,23 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.cluster.queries.findings import Finding, Findings
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult, classify_connect_error
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
+from rke2_acceptance.cluster.queries.results import Unknown, require_executed, value_or_unknown
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 from rke2_acceptance.components.ceph.problems import (
     Problems,
     build_inconclusive_error,
     collect_node_monitor_findings,
 )
-from rke2_acceptance.queries.findings import Finding, Findings
-from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
-from rke2_acceptance.queries.results import Unknown, require_executed, value_or_unknown
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from ipaddress import IPv4Address
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
 
 # Each variant of nc reports success differently on stderr. BusyBox's does not report it.
 _NC_SUCCESS_PATTERNS: Final = (

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.messages.text import format_first_names
-from rke2_acceptance.queries.context import collect_findings
-from rke2_acceptance.queries.findings import Finding, Level, reword, split_into_findings
-from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.cluster.queries.context import collect_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Level, reword, split_into_findings
+from rke2_acceptance.cluster.queries.query import or_unknown
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.messages.text import format_first_names
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable
     from typing import Any
 
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.query import Query
 
 _MAX_NAMES: Final = 5
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
-from rke2_acceptance.inventory.cluster import Role
 
 if TYPE_CHECKING:
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.start_rules.host_facts import HostFacts
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.rolls.version import Rke2Version
+    from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 
 @dataclass(frozen=True, slots=True)

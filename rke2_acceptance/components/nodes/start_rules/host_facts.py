@@ -11,19 +11,19 @@ from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
+from rke2_acceptance.cluster.queries.host.units import Unit, get_rke2_unit_name, parse_unit
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.results import ParseError, require_success
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import build_root_request, quote_patterns
 from rke2_acceptance.components.nodes.start_rules.sysctls import SYSCTL_FILES
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.host.units import Unit, get_rke2_unit_name, parse_unit
-from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, require_success
-from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
 
 Addresses: TypeAlias = dict[IPv4Interface | IPv6Interface, str]
 """The device of each of a host's addresses."""

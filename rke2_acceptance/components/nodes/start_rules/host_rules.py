@@ -5,23 +5,23 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.known_causes import get_cause
+from rke2_acceptance.cluster.queries.query import or_unknown
+from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.start_rules import network_rules, system_rules
 from rke2_acceptance.components.nodes.start_rules.host import Host
 from rke2_acceptance.components.nodes.start_rules.host_facts import Hosts
 from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
-from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.known_causes import get_cause
-from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable
 
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.rolls.version import Rke2Version
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.query import Query
+    from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 
 @dataclass(frozen=True, slots=True)

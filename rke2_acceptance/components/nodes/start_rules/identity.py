@@ -7,6 +7,18 @@ from collections import Counter
 from ipaddress import ip_interface
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.json_models import as_json
+from rke2_acceptance.cluster.queries.query import Observer, Query
+from rke2_acceptance.cluster.queries.results import (
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import (
     get_component_flags,
     get_items,
@@ -22,29 +34,17 @@ from rke2_acceptance.components.nodes.start_rules.host_facts import (
     Route,
     parse_addresses,
 )
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.queries.json_models import as_json
-from rke2_acceptance.queries.query import Observer, Query
-from rke2_acceptance.queries.results import (
-    excerpt,
-    parse_stdout,
-    require_executed,
-    require_success,
-)
-from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.requests import Result
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.start_rules.shared_settings import ServerSettings
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.requests import Result
 
 
 def check_identity(

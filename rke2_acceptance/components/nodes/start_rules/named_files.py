@@ -6,6 +6,15 @@ import posixpath
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_into_findings
+from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.cluster.queries.results import (
+    excerpt,
+)
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH, register_registry_passwords
 from rke2_acceptance.components.nodes.private_files import (
     PrivateFile,
@@ -24,24 +33,15 @@ from rke2_acceptance.components.nodes.setting_values import (
 )
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError, parse_yaml_file
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
-from rke2_acceptance.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.queries.results import (
-    excerpt,
-)
-from rke2_acceptance.queries.secrets import without_traceback
-from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.query import Query
 
 _CODE: Final = "named-file"
 _FILE_KEYS: Final = (

@@ -7,6 +7,9 @@ from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
 from rke2_acceptance.components.nodes.start_rules.identity import check_node_ip_present
@@ -14,17 +17,14 @@ from rke2_acceptance.components.nodes.start_rules.sysctls import (
     SYSCTL_FILES,
     parse_stored_parameters,
 )
-from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
-from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from rke2_acceptance.cluster.queries.host.units import Unit
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.start_rules.host import Host
     from rke2_acceptance.components.nodes.start_rules.host_facts import Addresses
-    from rke2_acceptance.queries.host.units import Unit
 
 _BUNDLED_CNIS: Final = {"canal", "calico", "cilium", "flannel"}
 _CLUSTER_DEVICE: Final = re.compile("flannel|cali|vxlan|cilium|lxc|cni|tunl|kube-|nodelocaldns")

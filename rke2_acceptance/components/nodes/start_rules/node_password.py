@@ -8,29 +8,29 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.kube.configuration import Secret
+from rke2_acceptance.cluster.queries.kube.model import parse_object
+from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+)
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import (
     PrivateFile,
     PrivateFiles,
 )
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.queries.kube.configuration import Secret
-from rke2_acceptance.queries.kube.model import parse_object
-from rke2_acceptance.queries.kube.objects import parse_response_or_none
-from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.queries.results import (
-    ParseError,
-)
-from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.requests import Result
 
 PASSWORD_PATH: Final = "/etc/rancher/node/password"
 # RKE2 stores `$1:<salt>:<log2 of N>:<r>:<p>:<key>` of scrypt. The cost is limited to its own.

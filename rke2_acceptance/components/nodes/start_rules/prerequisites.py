@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level
+from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.cluster.queries.query import Observer
+from rke2_acceptance.cluster.queries.results import require_executed, require_success
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
 from rke2_acceptance.components.nodes.setting_keys import get_value, is_enabled
 from rke2_acceptance.components.nodes.start_rules.named_files import check_named_files
 from rke2_acceptance.components.nodes.start_rules.sysctls import check_kernel_parameters
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.findings.verdicts import InconclusiveError
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level
-from rke2_acceptance.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.queries.query import Observer
-from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
 
 
 def check_node_prerequisites(

@@ -7,20 +7,20 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from rke2_acceptance.cluster.inventory.access import Endpoint
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.transport.routes import get_known_names
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import quote_value
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.inventory.access import Endpoint
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.transport.routes import get_known_names
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Cluster, Node
 
 _HOST: Final = re.compile(r"[a-z0-9:][a-z0-9.:-]{0,252}")
 _LOOPBACK: Final = re.compile(r"localhost|127(\.[0-9]+){3}|::1")

@@ -6,6 +6,10 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.transport.routes import get_known_names
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import (
     FORMS,
     Form,
@@ -29,17 +33,13 @@ from rke2_acceptance.components.nodes.startup import (
     StartupSettings,
     check_ignored_keys,
 )
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.transport.routes import get_known_names
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.context import Context
 _SHOWN_KEYS: Final = frozenset(
     {*SHARED_KEYS, *CHOICES, "tls-san", "disable", "data-dir", "node-ip", "node-taint"}
 )

@@ -12,18 +12,18 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import quote_value
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
-from rke2_acceptance.queries.findings import Finding, Fix, Level
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Node
 
 _DEFAULTS: Final = {
     "cluster-cidr": DEFAULT_POD_RANGE,

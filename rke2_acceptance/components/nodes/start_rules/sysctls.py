@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.query import Observer
+from rke2_acceptance.cluster.queries.results import (
+    excerpt,
+    require_success,
+)
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.private_files import (
     PrivateFile,
     PrivateFiles,
     sort_drop_ins,
 )
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.queries.query import Observer
-from rke2_acceptance.queries.results import (
-    excerpt,
-    require_success,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Container, Generator, Iterable
 
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
 
 _CODE: Final = "kernel-parameters"
 _KERNEL_PARAMETERS: Final = {

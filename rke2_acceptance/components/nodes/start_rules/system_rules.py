@@ -6,6 +6,10 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.kube.model import parse_quantity
+from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.nodes.setting_keys import (
     get_component_flags,
     get_items,
@@ -20,10 +24,6 @@ from rke2_acceptance.components.nodes.start_rules.host_facts import (
     SELINUX_POLICIES,
     SELINUX_SWITCH,
 )
-from rke2_acceptance.messages.text import format_count
-from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.kube.model import parse_quantity
-from rke2_acceptance.queries.results import ParseError, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,25 +6,25 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.query import or_unknown
+from rke2_acceptance.cluster.queries.results import require_known
+from rke2_acceptance.cluster.transport.adaptation import DATA_DIR, adapt_command
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import TokenDigest, quote_value
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.queries.results import require_known
-from rke2_acceptance.transport.adaptation import DATA_DIR, adapt_command
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Mapping, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.query import Query
+    from rke2_acceptance.cluster.queries.results import Unknown
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.queries.results import Unknown
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,11 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.results import (
+    excerpt,
+)
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import (
     BOOLEANS,
     FORMS,
@@ -22,11 +27,6 @@ from rke2_acceptance.components.nodes.setting_values import (
     value_satisfies,
 )
 from rke2_acceptance.components.nodes.start_rules.value_syntax import SYNTAX_BY_KEY
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.results import (
-    excerpt,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes, RegisteredNode
+from rke2_acceptance.cluster.queries.query import or_unknown
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.private_files import PrivateFiles, is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import (
     BOOLEANS,
@@ -14,21 +18,17 @@ from rke2_acceptance.components.nodes.start_rules.host_facts import CGROUP_CONTR
 from rke2_acceptance.components.nodes.start_rules.named_files import read_kubelet_drop_ins
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode
-from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.rolls.releases import load_releases
-from rke2_acceptance.rolls.version import Rke2Version
+from rke2_acceptance.procedures.rolls.releases import load_releases
+from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.context import Context
-    from rke2_acceptance.rolls.releases import RemovedSetting
+    from rke2_acceptance.procedures.rolls.releases import RemovedSetting
 
 
 def check_version_accepts_node(

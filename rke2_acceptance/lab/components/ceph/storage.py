@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import build_metadata, format_timestamp
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret
 from rke2_acceptance.lab.model.phase import Phase

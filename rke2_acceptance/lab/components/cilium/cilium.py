@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.objects import KubeObject, build_metadata, has_labels
 from rke2_acceptance.lab.cluster.cni import get_pod_addresses
 from rke2_acceptance.lab.cluster.pod_index import list_pod_addresses

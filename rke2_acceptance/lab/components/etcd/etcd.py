@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 
-from rke2_acceptance.inventory.access import Endpoint
+from rke2_acceptance.cluster.inventory.access import Endpoint
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
 from rke2_acceptance.lab.model.layout import Machine
 from rke2_acceptance.lab.model.seed import Seed

@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 from functools import cache, partial
 from typing import Any, Final
 
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
 from rke2_acceptance.lab.components.etcd.stored_objects import hash_token

@@ -1,6 +1,6 @@
 """Faults of the pod network. Every node and every pod stays Ready under them."""
 
-from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES_BY_KIND, KubeObject, build_metadata
 from rke2_acceptance.lab.components.rolls.registry import after_change
 from rke2_acceptance.lab.faults.registry import (

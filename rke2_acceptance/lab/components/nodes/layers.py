@@ -6,7 +6,7 @@
 from collections.abc import Iterable
 from datetime import datetime
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster.pod_status import get_container_statuses
 from rke2_acceptance.lab.components.pods.objects import build_pod, derive_manifest_hash

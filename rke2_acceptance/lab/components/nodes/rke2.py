@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from rke2_acceptance.inventory.access import Rke2Paths
+from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.lab.components.health.tools import run_certificate_check
 from rke2_acceptance.lab.components.pods.objects import MIRROR_ANNOTATION
 from rke2_acceptance.lab.components.restore.reset import ClusterReset

@@ -5,7 +5,7 @@ from datetime import datetime
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, build_metadata, has_labels
 from rke2_acceptance.lab.api.protocol import StatusError
 from rke2_acceptance.lab.cluster.pod_index import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.preconditions import checkouts
 from rke2_acceptance.lab.components.preconditions.bastion_state import GitRepository

@@ -1,6 +1,6 @@
 """Faults of a cluster whose inventory has the part `rancher` or `rancher-provisioned`."""
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import CONTROL_PLANE_ROLE_KEY, build_object
 from rke2_acceptance.lab.components.rancher.system_agent import UNIT
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host

@@ -23,7 +23,7 @@ from rke2_acceptance.lab.model.provision import INSTALLER_SCRIPT
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
-from rke2_acceptance.restore.action_file import ActionFile, FailureRecord, RemoteCommand
+from rke2_acceptance.operations.restore.action_file import ActionFile, FailureRecord, RemoteCommand
 
 # A reset or a start that takes longer is stuck, which is for the gates to find out.
 _SETTLE_SECONDS = 3.0

@@ -9,7 +9,7 @@ import posixpath
 from functools import partial
 from typing import NoReturn
 
-from rke2_acceptance.inventory.access import Endpoint
+from rke2_acceptance.cluster.inventory.access import Endpoint
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.components.etcd import membership
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember

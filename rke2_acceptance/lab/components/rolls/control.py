@@ -15,7 +15,7 @@ from rke2_acceptance.lab.components.rolls.registry import STEP_HOOKS, StepReques
 from rke2_acceptance.lab.faults.registry import require_host
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World, WorldProvider
-from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus, Roll
+from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL, NodeStatus, Roll
 
 # A change that takes longer is stuck, which is for the gates to find out.
 _CHANGE_TIMEOUT_SECONDS = 6.0

@@ -34,7 +34,7 @@ from rke2_acceptance.lab.faults.registry import (
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.versions import get_bundled_etcd_version, parse_version
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.rolls.state import Roll
+from rke2_acceptance.procedures.rolls.state import Roll
 
 __all__ = ["control"]
 

@@ -18,8 +18,8 @@ from rke2_acceptance.lab.components.rolls.registry import (
 )
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.state import NodeStatus, Roll
+from rke2_acceptance.procedures.rolls.events import RollKind
+from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
 
 
 async def _run_rke2(world: World, host: Host, arguments: str) -> bool:

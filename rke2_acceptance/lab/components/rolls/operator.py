@@ -25,8 +25,8 @@ from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.tools.call import Invocation
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.state import NodeStatus, Roll
+from rke2_acceptance.procedures.rolls.events import RollKind
+from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
 
 NAME_BY_STEP = {"before": "pre-upgrade", "after": "post-upgrade"}
 OUTCOMES = ("missing", "old", "uncopied", "corrupt-copy")

@@ -22,8 +22,8 @@ from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.versions import get_bundled_etcd_version, parse_version
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.rolls.events import RollEvent
-from rke2_acceptance.rolls.state import Roll, replay_events
+from rke2_acceptance.procedures.rolls.events import RollEvent
+from rke2_acceptance.procedures.rolls.state import Roll, replay_events
 
 
 def update_layout_version(layout: Layout, history: History) -> Layout:

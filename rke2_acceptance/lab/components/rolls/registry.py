@@ -11,8 +11,8 @@ from typing import Any, TypeAlias, TypeVar
 from rke2_acceptance.lab.components.rolls.history import Action
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.state import Roll
+from rke2_acceptance.procedures.rolls.events import RollKind
+from rke2_acceptance.procedures.rolls.state import Roll
 
 
 @dataclass(frozen=True, slots=True)

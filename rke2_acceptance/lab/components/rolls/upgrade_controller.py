@@ -18,7 +18,7 @@ from rke2_acceptance.lab.api.selectors import get_nested_field, matches_label_se
 from rke2_acceptance.lab.cluster.work_queue import find_ready_api_server
 from rke2_acceptance.lab.components.rolls import persistence, upgrade_jobs
 from rke2_acceptance.lab.components.rolls.upgrade_jobs import NODE_LABEL, PLAN_LABEL
-from rke2_acceptance.rolls.state import RELEASE_LABEL
+from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import KubeObject

@@ -16,13 +16,13 @@ from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.rolls import upgrade_controller
 from rke2_acceptance.lab.components.rolls.registry import step_hook
 from rke2_acceptance.lab.faults.registry import fault, require_host
-from rke2_acceptance.rolls.state import RELEASE_LABEL
+from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import KubeObject
     from rke2_acceptance.lab.components.rolls.registry import StepRequest
     from rke2_acceptance.lab.model.world import World
-    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.procedures.rolls.state import Roll
 
 NAMESPACE = "system-upgrade"
 EARLIER_ROLL = "20260101-0000-000000"

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.start_rules.each_node import check_nodes
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.queries.findings import Finding, Fix, Level
 from selftests.components.nodes.fake_queries import run
 
 RESTART = Fix("restart it", Effect.STOPS_NODE)

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.start_rules.node_password import check_password_not_empty
 from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
-from rke2_acceptance.findings.repairs import Effect
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.nodes.fake_queries import (
     BINARY,
     ETCD_ONLY,

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.setting_values import TokenDigest
 from rke2_acceptance.components.nodes.start_rules import tokens
-from rke2_acceptance.findings.verdicts import InconclusiveError
 from selftests.components.nodes.fake_queries import (
     NO_ANSWER,
     WITHOUT_ETCD,

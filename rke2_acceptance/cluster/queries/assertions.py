@@ -1,0 +1,125 @@
+"""Turns the plain `assert` statements of a gate into findings, and retries them.
+
+An assertion's message says what was observed and what was expected, as in `the mode is 640,
+expected 600`. The block around it says where that is, and what the operator should do.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    FindingsMessage,
+    combine_findings,
+    format_findings,
+    require_no_findings,
+)
+from rke2_acceptance.cluster.queries.polling import check_eventually
+from rke2_acceptance.common.findings.verdicts import (
+    CheckFailedError,
+    InconclusiveError,
+    is_check_failure,
+)
+from rke2_acceptance.common.messages.text import sanitize
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
+
+    from rke2_acceptance.cluster.queries.findings import Findings, Wait
+    from rke2_acceptance.cluster.queries.polling import WaitPolicy
+
+_MAX_TEXT_LENGTH: Final = 300
+
+
+@contextmanager
+def explain_failure(where: str = "", hint: str = "") -> Iterator[None]:
+    """Add a place and a hint to a failed assertion, unless it already has its own.
+
+    Args:
+        where: The node or the object that the assertions in the block are about.
+        hint: What the operator should do if one of them fails.
+    """
+    try:
+        yield
+    except AssertionError as error:
+        place = sanitize(where, _MAX_TEXT_LENGTH)
+        findings = [
+            finding.copy_with(where=finding.where or place, hint=finding.hint or hint)
+            for finding in _convert_to_findings(error)
+        ]
+        since = getattr(str(error), "since", "")
+        raise CheckFailedError(format_findings(findings, since=since)) from None
+
+
+@contextmanager
+def soft_assertions() -> Iterator[Callable[..., AbstractContextManager[None]]]:
+    """Provide `softly(where, hint)`, which is like `explain_failure` but lets the test continue.
+
+    The failures are raised together at the end, so that a gate names every offending node. A part
+    that could not be checked does not hide them.
+    """
+    failures: list[Finding] = []
+    inconclusive: list[str] = []
+
+    @contextmanager
+    def softly(where: str = "", hint: str = "") -> Iterator[None]:
+        try:
+            with explain_failure(where, hint):
+                yield
+        except CheckFailedError as error:
+            failures.extend(_convert_to_findings(error))
+        except InconclusiveError as error:
+            inconclusive.append(str(error))
+
+    with softly():
+        yield softly
+    require_no_findings(combine_findings(failures, inconclusive))
+
+
+def assert_eventually(
+    assertions: Callable[[], None], wait: Wait, policy: WaitPolicy, description: str
+) -> None:
+    """Call the function until its assertions pass, and fail with the last ones at the timeout."""
+    require_no_findings(
+        check_eventually(lambda: collect_failures(assertions), wait, policy, description)
+    )
+
+
+def collect_failures(assertions: Callable[[], None]) -> Findings:
+    """Call the function, and return the findings of its failed assertions."""
+    try:
+        assertions()
+    except AssertionError as error:
+        return tuple(_convert_to_findings(error))
+    return ()
+
+
+def get_error_message(error: BaseException) -> str:
+    """Return an error's message without the expression that pytest appends to an assertion."""
+    if isinstance(text := str(error), Finding | FindingsMessage):
+        return text
+    return re.split(r"\n\s*assert ", f"\n{text}", maxsplit=1)[0].strip()
+
+
+def _convert_to_findings(error: AssertionError) -> list[Finding]:
+    """Return at least one finding for a failed assertion. One inside a library is raised again."""
+    if not is_check_failure(error):
+        raise error
+    message = get_error_message(error) or str(error).partition("\n")[0]
+    parts = getattr(message, "findings", ()) or (message or "an assertion is false",)
+    return [part if isinstance(part, Finding) else _parse_message(part) for part in parts]
+
+
+def _parse_message(message: str) -> Finding:
+    """Return the finding for an assertion's message, which may quote untrusted text."""
+    observed, separator, expected = message.rpartition(", expected ")
+    if not separator:
+        return Finding(sanitize(message, _MAX_TEXT_LENGTH))
+    return Finding(
+        sanitize(observed, _MAX_TEXT_LENGTH),
+        expected=f"expected {sanitize(expected, _MAX_TEXT_LENGTH)}",
+    )

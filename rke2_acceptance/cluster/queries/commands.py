@@ -1,0 +1,36 @@
+"""Paths and command prefixes on a server (handbook 3.1, 3.2) and on the admin host."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.cluster.inventory.parts import Part
+
+if TYPE_CHECKING:
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+
+_KUBECTL = "/var/lib/rancher/rke2/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml"
+KUBECTL = f"sudo -n {_KUBECTL}"
+UNIT_KUBECTL = f"env HOME=/root {_KUBECTL}"
+"""The kubectl prefix for systemd units, where it would otherwise cache in `/.kube` (no HOME)."""
+TLS = "/var/lib/rancher/rke2/server/tls"
+RKE2 = "/usr/local/bin/rke2"
+RKE2_CONFIG = "/etc/rancher/rke2"
+KEEPALIVED_CONF = "/etc/keepalived/keepalived.conf"
+
+
+def get_kubeconfig_path(cluster: Cluster) -> str:
+    """Return the path of the admin kubeconfig on the admin host, without expanding `~`."""
+    return cluster.operations.get("kubeconfig", "~/secrets/rke2-admin-kubeconfig")
+
+
+def get_tool_path(cluster: Cluster, name: str) -> str:
+    """Return the path of a tool on the admin host, without expanding `~`, or only its name."""
+    if "bin" not in cluster.operations and not cluster.has(Part.RUNBOOK_SITE):
+        return name
+    return f"{cluster.operations.get('bin', '~/bin')}/{name}"
+
+
+def build_cilium_command(cluster: Cluster) -> str:
+    """Return the command prefix that runs `cilium` with the admin kubeconfig."""
+    return f"KUBECONFIG={get_kubeconfig_path(cluster)} {get_tool_path(cluster, 'cilium')}"

@@ -1,0 +1,35 @@
+"""Gives a finding without repair steps of its own those of its entry in the catalogue."""
+
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.catalog import find_entry
+from rke2_acceptance.common.findings.repairs import Effect
+
+
+def list_repair_steps(finding: Finding) -> tuple[str, ...]:
+    """Return the finding's own repair steps, or else the repair for its code if it needs one.
+
+    A step that declares no effects has those of its code's repair, but is never harmless.
+    """
+    entry = find_entry(finding.code)
+    if entry is None:
+        return finding.fix
+    if not (finding.fix or finding.waived or finding.excused_by):
+        return (Fix(entry.repair, *entry.effects),)
+    effects = entry.effects - {Effect.HARMLESS}
+    return tuple(
+        step if isinstance(step, Fix) and (step.effects or step.requires) else Fix(step, *effects)
+        for step in finding.fix
+    )
+
+
+def list_further_steps(finding: Finding) -> tuple[str, ...]:
+    """Return how to look for the cause of a finding that is only an effect and has no repair."""
+    entry = find_entry(finding.code)
+    if entry is None or not entry.diagnose or finding.fix or finding.waived or finding.excused_by:
+        return ()
+    return (entry.diagnose,)
+
+
+def list_shown_repair_steps(finding: Finding) -> tuple[str, ...]:
+    """Return the finding's repair steps, or none if they would only guess at its cause."""
+    return () if list_further_steps(finding) else list_repair_steps(finding)

@@ -1,0 +1,490 @@
+"""Findings, which are the problems that a check reports. A check without findings passes."""
+
+from __future__ import annotations
+
+import re
+from enum import IntEnum, StrEnum
+from operator import not_
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar
+
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from rke2_acceptance.cluster.inventory.cluster import Limits
+    from rke2_acceptance.common.findings.repairs import Effect, Precondition
+
+T = TypeVar("T")
+
+Findings: TypeAlias = "tuple[str, ...]"
+"""The messages that a check returns for the operator. An empty tuple means that it passed."""
+
+
+def mentions_all(text: str, where: str) -> bool:
+    """Return whether the text mentions every name in the comma-separated list `where`.
+
+    A name that appears only as part of a path or of a longer name does not count.
+    """
+    names = filter(None, where.split(", "))
+    return all(
+        name in text and re.search(rf"(?<![\w/-]){re.escape(name)}(?![\w-])", text)
+        for name in names
+    )
+
+
+def _escape_quoted_newlines(hint: str, observed: str) -> str:
+    """Escape the newlines that a hint copies from observed text, such as an object's name.
+
+    Every other newline in the hint starts its next step, which the operator may copy and run.
+    """
+    if "\n" not in hint:
+        return hint
+    escaped = hint
+    for quoted in set(re.findall(r"\S?(?:\n|\\n)+\w{0,3}", observed)):
+        raw = quoted.replace("\\n", "\n")
+        escaped = escaped.replace(raw, raw.replace("\n", "\\n"))
+    return reword(hint, escaped)
+
+
+class Diagnose(str):  # noqa: SLOT000
+    """A hint that only reads, such as a command that shows a log. It is labelled `diagnose`."""
+
+
+class Fix(str):  # noqa: SLOT000
+    """A hint that changes something, on the cluster or in a file. It is labelled `fix`.
+
+    Attributes:
+        effects: What following it does, as in `Fix("Restart RKE2.", Effect.STOPS_NODE)`. A repair
+            that declares no effect is withheld while a restore is open.
+        requires: What must have been measured for it to be printed.
+        otherwise: What to do instead if that could not be confirmed.
+    """
+
+    effects: frozenset[Effect] = frozenset()
+    requires: tuple[Precondition, ...] = ()
+    otherwise: str = ""
+
+    def __new__(
+        cls,
+        text: object = "",
+        *effects: Effect,
+        requires: Iterable[Precondition] = (),
+        otherwise: str = "",
+    ) -> Self:
+        """Create a repair, or one step of a repair."""
+        fix = super().__new__(cls, text)
+        fix.effects = frozenset(effects)
+        fix.requires = tuple(requires)
+        fix.otherwise = otherwise
+        return fix
+
+
+def declare_steps(effect: Effect, *steps: str) -> tuple[Fix, ...]:
+    """Return steps that all have this effect, or that make no sense without one that has it."""
+    return tuple(Fix(step, effect) for step in steps)
+
+
+def reword(hint: str, text: str) -> str:
+    """Return the text with the hint's label and declarations, which string operations drop."""
+    if isinstance(hint, Fix):
+        return Fix(text, *hint.effects, requires=hint.requires, otherwise=hint.otherwise)
+    return Diagnose(text) if isinstance(hint, Diagnose) else text
+
+
+HINT_TYPES: Final[dict[str, type[str]]] = {"diagnose": Diagnose, "fix": Fix}
+"""The kinds of hints, by the label that the log and the console give them."""
+
+
+def get_hint_label(hint: str) -> str:
+    """Return `diagnose` or `fix`, or `next` for a hint that does not say which it is."""
+    return next((label for label, kind in HINT_TYPES.items() if isinstance(hint, kind)), "next")
+
+
+def _join_steps(diagnose: tuple[str, ...], fix: tuple[str, ...]) -> str:
+    """Return the steps as one hint, which is labelled if they are all of one kind."""
+    hint = "\n".join((*diagnose, *fix))
+    if diagnose and fix:
+        return hint
+    return Fix(hint) if fix else Diagnose(hint)
+
+
+def _split_hint(hint: str) -> dict[str, tuple[str, ...]]:
+    """Return the steps of a hint as the attributes `diagnose` and `fix`."""
+    steps = tuple(filter(None, hint.split("\n")))
+    if isinstance(hint, Fix):
+        return {"diagnose": (), "fix": tuple(reword(hint, step) for step in steps)}
+    return {"diagnose": steps, "fix": ()}
+
+
+class Level(StrEnum):
+    """How soon the operator has to act on a finding."""
+
+    FAIL = "FAIL"
+    """Act today."""
+    UNKNOWN = "UNKNOWN"
+    """This part could not be checked."""
+    WARN = "WARN"
+    """Act this week. The check still passes."""
+
+
+class Urgency(IntEnum):
+    """The order of findings that have the same level, most urgent first."""
+
+    CLUSTER_DOWN = 1
+    """The whole cluster is affected: no quorum, no writes, no API or no DNS."""
+    NODE_DOWN = 2
+    """A node is down or about to be: it is unreachable, or its disk is full or read-only."""
+    DEGRADED = 3
+    """A workload or a component is not working, or has lost its redundancy."""
+    AT_RISK = 4
+    """Nothing is broken yet: a certificate expires soon, or a backup is missing."""
+
+
+class Finding(str):  # noqa: SLOT000
+    """A problem that a gate, a health check or a gate of a roll has found.
+
+    A finding is a string that contains the complete message, and it compares like that string. It
+    also keeps the parts of the message as attributes, so that reports can lay them out.
+
+    Attributes:
+        observed: What was observed, for example `2 nodes hold the VIP 10.72.0.20`.
+        where: The host or object, or a comma-separated list of them. The message starts with it
+            unless `observed` or `details` already mention it. In a health check it is part of the
+            finding's id, so it must be a node or a controller, and never a pod's name or a value.
+        expected: What was expected. It follows `observed` after a comma, as in `expected 1`.
+        hint: What to do next, with commands that can be copied whole. Wrap it in `Diagnose` if it
+            only reads, or in `Fix` if it changes something.
+        cause: A root cause that may affect several checks. Findings with an equal cause are
+            reported once.
+        code: The stable kind of the problem, such as `H11.memory`, so that neither waivers nor the
+            suite depend on the wording. It is not part of the message.
+        details: Supporting information, one line per item.
+        level: `FAIL` by default. With `WARN` the check still passes, and with `UNKNOWN` it is
+            inconclusive unless it also has a failure.
+        urgency: The order among the findings of a health run that have the same level.
+        diagnose: The steps of the hint that only read. Give either `hint`, or this and `fix`.
+        fix: The steps of the hint that change something, in the order to run them. Wrap each in
+            `Fix` to declare its effects.
+        symptom_of: Causes that would explain this finding. If a health run finds one of them, this
+            finding is shown on that cause's card.
+        namespace: Set this for a workload, so that a tenant's problem becomes a warning. Leave
+            it empty if the cause is a node, the network or storage.
+        waivable_as: Further pairs of a check and a place by which a waiver may name it.
+        notify: Whether the webhook reports it.
+        remaining: Counts of what is left to do, given as `{"outdated pods": 3}`. A gate of a roll
+            keeps waiting while one of them falls to new lows.
+        suspects: The nodes that are at fault. A roll excuses the finding only if it is changing or
+            skipping all of them. By default they follow from `where`, `cause` and `symptom_of`.
+        reporter: The node whose view of other nodes this is. Health lists the finding under it.
+        occurrences: How many events it counts, such as restarts. A roll compares this number to
+            tell whether they go on.
+        since: When health runs first saw it without interruption. The suite sets this.
+        waived: Whether a waiver turned it into a warning. The suite sets this.
+        excused_by: The id of the open roll that turned it into a warning. The suite sets this.
+    """
+
+    observed: str = ""
+    where: str = ""
+    expected: str = ""
+    hint: str = ""
+    cause: str = ""
+    code: str = ""
+    details: tuple[str, ...] = ()
+    level: Level = Level.FAIL
+    urgency: Urgency = Urgency.DEGRADED
+    diagnose: tuple[str, ...] = ()
+    fix: tuple[str, ...] = ()
+    symptom_of: tuple[str, ...] = ()
+    namespace: str = ""
+    waivable_as: tuple[tuple[str, str], ...] = ()
+    notify: bool = True
+    remaining: tuple[tuple[str, int], ...] = ()
+    suspects: tuple[str, ...] = ()
+    reporter: str = ""
+    occurrences: int = 0
+    since: str = ""
+    waived: bool = False
+    excused_by: str = ""
+
+    def __new__(
+        cls,
+        observed: str,
+        *,
+        where: str = "",
+        expected: str = "",
+        hint: str = "",
+        cause: str = "",
+        code: str = "",
+        details: Iterable[str] = (),
+        level: Level | None = None,
+        urgency: Urgency | None = None,
+        diagnose: Iterable[str] = (),
+        fix: Iterable[str] = (),
+        symptom_of: Iterable[str] = (),
+        namespace: str = "",
+        waivable_as: Iterable[tuple[str, str]] = (),
+        notify: bool = True,
+        remaining: Mapping[str, int] | None = None,
+        suspects: Iterable[str] = (),
+        reporter: str = "",
+        occurrences: int = 0,
+    ) -> Self:
+        """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
+        arguments = {
+            "where": where,
+            "expected": expected,
+            "hint": hint,
+            "cause": cause,
+            "code": code,
+            "details": tuple(details),
+            "level": level and Level(level),
+            "urgency": urgency and Urgency(urgency),
+            "diagnose": tuple(diagnose),
+            "fix": tuple(fix),
+            "symptom_of": tuple(symptom_of),
+            "namespace": namespace,
+            "waivable_as": tuple(waivable_as),
+            "remaining": tuple(entry for entry in (remaining or {}).items() if entry[1] > 0),
+            "suspects": tuple(suspects),
+            "reporter": reporter,
+            "occurrences": occurrences,
+        }
+        changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
+        if not notify:
+            changes["notify"] = False
+        if isinstance(observed, Finding):
+            return cls._from_parts(vars(observed), changes)
+        return cls._from_parts({"observed": str.__str__(observed)}, changes)
+
+    @classmethod
+    def _from_parts(cls, inherited: Mapping[str, Any], changes: Mapping[str, Any]) -> Self:
+        """Return the finding with these attributes, and the message that they make up."""
+        parts = {name: getattr(Finding, name) for name in _PART_NAMES} | {**inherited, **changes}
+        if "hint" in changes:
+            given_steps = {name: changes[name] for name in ("diagnose", "fix") if name in changes}
+        else:
+            given_steps = {"diagnose": parts["diagnose"], "fix": parts["fix"]}
+            if "diagnose" in changes or "fix" in changes:
+                parts["hint"] = _join_steps(parts["diagnose"], parts["fix"])
+        observed_text = " ".join([parts["observed"], *parts["details"]])
+        parts["hint"] = _escape_quoted_newlines(parts["hint"], f"{parts['where']} {observed_text}")
+        parts |= _split_hint(parts["hint"]) | given_steps
+        pieces = (
+            "" if mentions_all(observed_text, parts["where"]) else f"{parts['where']}: ",
+            parts["observed"],
+            parts["expected"] and f", {parts['expected']}",
+            f" ({'; '.join(parts['details'])})" if parts["details"] else "",
+            parts["hint"] and f"; next: {parts['hint']}",
+        )
+        finding = super().__new__(cls, "".join(pieces))
+        vars(finding).update(parts)
+        return finding
+
+    def __str__(self) -> str:
+        # Returning self preserves the attributes when the finding is the text of an exception.
+        return self
+
+    def copy_with(self, **changes: Any) -> Self:
+        """Return a copy in which these attributes are replaced, also by empty values."""
+        if unknown := changes.keys() - _PART_NAMES:
+            raise TypeError(f"a finding has no attribute {min(unknown)!r}")
+        return self._from_parts(vars(self), changes)
+
+    @property
+    def id(self) -> str:
+        """Return the identifier that stays the same from one health run to the next."""
+        return f"{self.code} {self.where}"
+
+    @property
+    def check(self) -> str:
+        """Return the id of the health check that found it, which its code starts with."""
+        return self.code.rpartition(".")[0] or self.code
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        """Return the key that sorts the most urgent finding first."""
+        return list(Level).index(self.level), self.urgency
+
+    @property
+    def headline(self) -> str:
+        """Return one sentence with the place, the observation and the expectation."""
+        is_repeated = self.observed.startswith(self.where)
+        observed = self.observed if is_repeated else f"{self.where}: {self.observed}"
+        return f"{observed}, {self.expected}" if self.expected else observed
+
+
+_PART_NAMES: Final = tuple(Finding.__annotations__)
+
+
+class PermanentFinding(Finding):
+    """A finding that cannot resolve by itself, so `check_eventually` does not wait for it."""
+
+
+class ProvisionalFinding(Finding):
+    """A finding that only says that a healthy state has not yet lasted long enough."""
+
+
+class FindingsMessage(str):  # noqa: SLOT000
+    """Several findings joined into one string, which the console can still list separately.
+
+    Attributes:
+        findings: The individual findings.
+        consequence: What follows from the findings.
+        since: How long and how often the check was retried.
+    """
+
+    findings: Findings = ()
+    consequence = ""
+    since = ""
+
+    def __str__(self) -> str:
+        return self
+
+
+class Wait(Protocol):
+    """The signature of `polling.poll_until` when it reports progress to the terminal."""
+
+    def __call__(
+        self,
+        observe: Callable[[], T],
+        until: Callable[[T], bool],
+        *,
+        within: float,
+        every: float,
+        description: str,
+        shared: str = "",
+    ) -> T:
+        """Call `observe` repeatedly, and return the first value for which `until` is true.
+
+        Args:
+            observe: Takes one sample.
+            until: Returns whether a sample is acceptable.
+            within: The timeout in seconds.
+            every: The pause between samples in seconds.
+            description: The awaited condition, for the terminal and for messages.
+            shared: The name of a timeout that the gates of a phase share. It starts when the first
+                of them begins to wait.
+
+        Raises:
+            CheckFailedError: The last sample was not acceptable.
+            InconclusiveError: The last sample could not be taken.
+        """
+        ...
+
+
+def get_level(finding: str) -> Level:
+    """Return the level of a finding. A plain message is a failure."""
+    return finding.level if isinstance(finding, Finding) else Level.FAIL
+
+
+def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Findings:
+    """Return the failures without duplicates. A failure outranks an inconclusive result.
+
+    Args:
+        findings: The problems that were found. Those with the level `UNKNOWN` count as
+            inconclusive, and warnings are left out.
+        inconclusive: The reasons why parts of the check could not be evaluated.
+
+    Raises:
+        InconclusiveError: There are no failures, but part of the check was inconclusive.
+    """
+    by_level: dict[Level, dict[str, None]] = {level: {} for level in Level}
+    for finding in findings:
+        by_level[get_level(finding)][finding] = None
+    reasons = by_level[Level.UNKNOWN] | dict.fromkeys(inconclusive)
+    if reasons and not by_level[Level.FAIL]:
+        raise InconclusiveError(format_findings(reasons))
+    return tuple(by_level[Level.FAIL])
+
+
+def check_all(*checks: Callable[[], Findings]) -> Findings:
+    """Run all checks and return their combined findings.
+
+    An inconclusive check does not hide the findings of the others.
+
+    Raises:
+        InconclusiveError: There are no findings, but at least one check was inconclusive.
+    """
+    findings: list[str] = []
+    inconclusive: list[str] = []
+    for check in checks:
+        try:
+            findings.extend(check())
+        except InconclusiveError as error:
+            inconclusive.append(str(error))
+    return combine_findings(findings, inconclusive)
+
+
+def format_findings(findings: Iterable[str], consequence: str = "", since: str = "") -> str:
+    """Join findings into one `FindingsMessage` for use as the text of an exception.
+
+    Args:
+        findings: The findings. Nested messages are flattened.
+        consequence: What follows from the findings. The message starts with it.
+        since: How long and how often the check was retried. The message ends with it.
+    """
+    all_findings = tuple(findings)
+    nested = [finding for finding in all_findings if isinstance(finding, FindingsMessage)]
+    text = "; ".join(filter(None, (*all_findings, since)))
+    message = FindingsMessage(f"{consequence}: {text}" if consequence else text)
+    message.findings = tuple(
+        part for finding in all_findings for part in getattr(finding, "findings", (finding,))
+    )
+    message.consequence = ": ".join(
+        filter(
+            None,
+            dict.fromkeys(
+                [consequence, *(nested_message.consequence for nested_message in nested)]
+            ),
+        )
+    )
+    message.since = since or next((finding.since for finding in nested if finding.since), "")
+    return message
+
+
+def split_into_findings(*causes: object) -> list[Finding]:
+    """Return the individual findings that these messages and exceptions contain."""
+    texts = map(str, causes)
+    return [Finding(part) for text in texts for part in getattr(text, "findings", [text]) if part]
+
+
+def require_no_findings(findings: Findings, consequence: str = "") -> None:
+    """Fail if there are any findings other than warnings.
+
+    Args:
+        findings: The result of a check.
+        consequence: What follows from a failure. The message starts with it.
+
+    Raises:
+        CheckFailedError: There is at least one failure.
+        InconclusiveError: There is none, but a finding has the level `UNKNOWN`.
+    """
+    if findings and (failures := combine_findings(findings, ())):
+        raise CheckFailedError(format_findings(failures, consequence))
+
+
+def wait_for(check: Callable[[], Findings], wait: Wait, limits: Limits, description: str) -> None:
+    """Run a check and, if it fails, retry it until it passes or `limits.vip_settle` expires.
+
+    If the first attempt is inconclusive, it is not retried, because retrying does not make an
+    unreachable host respond.
+
+    Args:
+        check: Returns the current findings.
+        wait: Polls and shows progress on the terminal.
+        limits: Provides the timeout and the polling interval.
+        description: The awaited condition, for the terminal and for messages.
+
+    Raises:
+        CheckFailedError: The last attempt still had findings.
+        InconclusiveError: The first or the last attempt was inconclusive.
+    """
+    if check():
+        wait(
+            lambda: format_findings(check()),
+            not_,
+            within=limits.vip_settle,
+            every=limits.vip_poll,
+            description=description,
+        )

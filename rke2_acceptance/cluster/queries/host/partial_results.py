@@ -1,0 +1,45 @@
+"""Helpers for querying several hosts, so that one unusable result does not hide the others."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, TypeVar
+
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    format_exit_status,
+    parse_stdout,
+    require_success,
+    value_or_unknown,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.cluster.queries.requests import CommandResult, Result
+
+T = TypeVar("T")
+
+
+def parse_or_unknown(result: Result, parse: Callable[[str], T]) -> T | Unknown:
+    """Parse the stdout of a command, or return `Unknown` if the command or the parser failed."""
+    return value_or_unknown(lambda: parse_stdout(require_success(result), parse))
+
+
+def list_unknown_reasons(*values: object) -> list[str]:
+    """Return the reason of each value that is `Unknown`."""
+    return [value.reason for value in values if isinstance(value, Unknown)]
+
+
+def unexpected_result_error(result: CommandResult, observed: str) -> InconclusiveError:
+    """Build the error for an ambiguous result, with its exit status and the command to retry."""
+    host, exit_status = result.request.host, f"exited with {format_exit_status(result)}"
+    return InconclusiveError(
+        Finding(
+            observed,
+            where=host,
+            details=[exit_status],
+            hint=Diagnose(f"on {host}: {result.request.command}"),
+        )
+    )

@@ -1,0 +1,345 @@
+"""Polling with a timeout, and retrying of checks whose conditions take time to settle.
+
+A condition that may take time is awaited with the runbook's own timeout. It is sampled immediately,
+after each polling interval, and once more at the timeout, using a monotonic clock. A sample is
+never interrupted, so its own timeout bounds how far a wait can overrun.
+
+To require that a state lasts, make the check itself track how long it has lasted, as
+`components.nodes.readiness.StableReadinessCheck` does.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
+
+from rke2_acceptance.cluster.inventory.limits import Seconds
+from rke2_acceptance.cluster.queries.findings import (
+    Findings,
+    FindingsMessage,
+    PermanentFinding,
+    ProvisionalFinding,
+    format_findings,
+)
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.cluster.inventory.limits import Limits
+    from rke2_acceptance.cluster.queries.findings import Wait
+
+T = TypeVar("T")
+Clock: TypeAlias = "Callable[[], float]"
+Sleep: TypeAlias = "Callable[[float], None]"
+OnWait: TypeAlias = "Callable[[str, float, float], None]"
+
+CONDITION_SEPARATOR = ", waiting until "
+"""Separates the duration of a wait from its condition, in the log's `since` field."""
+MAX_VALUE_LENGTH = 400
+
+
+@dataclass(frozen=True, slots=True)
+class Deadline:
+    """A point in monotonic time, `limit` seconds after `start`."""
+
+    start: float
+    limit: float
+    clock: Clock = field(default=time.monotonic, repr=False)
+
+    @classmethod
+    def after(cls, limit: float, clock: Clock = time.monotonic) -> Deadline:
+        """Return the deadline that is `limit` seconds from now.
+
+        Raises:
+            ValueError: The limit is negative or not finite.
+        """
+        if not math.isfinite(limit) or limit < 0:
+            raise ValueError(f"a limit must be finite and not negative, not {limit}")
+        return cls(clock(), limit, clock)
+
+    @property
+    def elapsed(self) -> float:
+        """Return the number of seconds since the start."""
+        return self.clock() - self.start
+
+    @property
+    def remaining(self) -> float:
+        """Return the number of seconds left, or 0 if the deadline has passed."""
+        return max(0.0, self.limit - self.elapsed)
+
+    @property
+    def expired(self) -> bool:
+        """Return whether the deadline has passed."""
+        return self.remaining == 0.0
+
+
+class MeasuredWait(str):  # noqa: SLOT000
+    """The `since` of a wait that lasted longer or shorter than its caller had asked for."""
+
+
+class SharedTimeouts:
+    """Named timeouts that several waits share. Each timeout starts when it is first used."""
+
+    def __init__(self, clock: Clock = time.monotonic) -> None:
+        self._clock = clock
+        self._start_times: dict[str, float] = {}
+
+    def remaining(self, name: str, limit: float) -> float:
+        """Return how many of `limit` seconds are left for `name`. An empty name gets them all."""
+        if not name:
+            return limit
+        now = self._clock()
+        return max(0.0, limit - (now - self._start_times.setdefault(name, now)))
+
+    def reset(self) -> None:
+        """Forget all start times, so that each timeout restarts on its next use."""
+        self._start_times.clear()
+
+
+def poll_until(
+    observe: Callable[[], T],
+    until: Callable[[T], bool],
+    *,
+    within: float,
+    every: float,
+    description: str,
+    retry: tuple[type[Exception], ...] = (InconclusiveError,),
+    on_wait: OnWait | None = None,
+    get_timeout: Callable[[], float] | None = None,
+    clock: Clock = time.monotonic,
+    sleep: Sleep = time.sleep,
+) -> T:
+    """Call `observe` repeatedly, and return the first value for which `until` is true.
+
+    Args:
+        observe: Takes one sample.
+        until: Returns whether a sample is acceptable.
+        within: The timeout in seconds. The last sample starts at the timeout.
+        every: The pause in seconds between the end of a sample and the start of the next.
+        description: The awaited condition for messages, such as `the VIP is on rke-cp02`.
+        retry: The exceptions from `observe` and `until` that make a sample inconclusive and are
+            retried. Any other exception propagates immediately.
+        on_wait: Is called with the description, the elapsed time and the timeout before each pause,
+            to show progress.
+        get_timeout: Returns the timeout after each sample, for a wait that progress extends.
+        clock: Returns monotonic time in seconds.
+        sleep: Pauses for a number of seconds.
+
+    Raises:
+        CheckFailedError: The last sample was not acceptable.
+        InconclusiveError: The last sample could not be taken.
+        ValueError: `within` or `every` is out of range.
+    """
+    deadline, attempts, changed, previous = Deadline.after(within, clock), 0, False, ""
+    if not math.isfinite(every) or every <= 0:
+        raise ValueError(f"a polling interval must be finite and positive, not {every}")
+    while True:
+        error_type: type[Exception] = CheckFailedError
+        try:
+            value = observe()
+            if until(value):
+                return value
+            observed = (
+                value
+                if isinstance(value, FindingsMessage)
+                else sanitize(str(value), MAX_VALUE_LENGTH)
+            )
+        except retry as error:
+            error_type = InconclusiveError
+            observed = (
+                str(error)
+                if isinstance(error, InconclusiveError)
+                else sanitize(repr(error), MAX_VALUE_LENGTH)
+            )
+        attempts, changed, previous = (
+            attempts + 1,
+            changed or (attempts > 0 and observed != previous),
+            observed,
+        )
+        if get_timeout is not None:
+            deadline = replace(deadline, limit=get_timeout())
+        if deadline.expired:
+            since = _format_attempts(deadline.limit, attempts, changed=changed)
+            raise error_type(
+                format_findings([observed], since=f"{since}{CONDITION_SEPARATOR}{description}")
+            )
+        if on_wait is not None:
+            on_wait(description, deadline.elapsed, deadline.limit)
+        sleep(min(every, deadline.remaining))
+
+
+def _format_attempts(seconds: float, attempts: int, *, changed: bool) -> str:
+    """Describe how long and how often a check ran, as in `60 s, 12 attempts, no change`."""
+    count = (
+        "1 attempt" if attempts == 1 else f"{attempts} attempts{'' if changed else ', no change'}"
+    )
+    key = f" ({seconds.key})" if isinstance(seconds, Seconds) else ""
+    return f"{round(seconds, 1):g} s, {count}{key}"
+
+
+@dataclass(frozen=True, slots=True)
+class WaitPolicy:
+    """How long and how often a check is retried.
+
+    Attributes:
+        name: The name under which the gates of a phase share the timeout. For example, three
+            workers that never join cost one timeout instead of three.
+        within: The timeout in seconds, counted from the first attempt of the first such gate.
+        every: The pause between attempts in seconds.
+        stable_for: The extra seconds that each gate may wait after the timeout if only provisional
+            findings (`ProvisionalFinding`) remain.
+    """
+
+    name: str
+    within: float
+    every: float
+    stable_for: float = 0.0
+
+
+def cilium_start_policy(limits: Limits) -> WaitPolicy:
+    """Return the policy for waiting until the Cilium agents have started and probed each other.
+
+    `cilium status --wait` uses the same timeout.
+    """
+    return WaitPolicy("starting", limits.cilium_status, limits.nodes_ready_poll)
+
+
+def csi_start_policy(limits: Limits) -> WaitPolicy:
+    """Return the policy for waiting for the CSI pods, with the timeout of a pod with a volume."""
+    return WaitPolicy("csi", limits.pod_ready, limits.trial_poll)
+
+
+def node_join_policy(limits: Limits) -> WaitPolicy:
+    """Return the policy for waiting until a worker registers (runbook D, 60 tries 10 s apart)."""
+    return WaitPolicy("joining", limits.worker_registered, limits.worker_registered_poll)
+
+
+def node_ready_policy(limits: Limits) -> WaitPolicy:
+    """Return the policy for waiting until a node is Ready and stays Ready.
+
+    Runbook D2 specifies 60 tries 10 s apart.
+    """
+    return WaitPolicy("readiness", limits.nodes_ready, limits.nodes_ready_poll, limits.ready_holds)
+
+
+def after_restart_policy(limits: Limits) -> WaitPolicy:
+    """Return the policy for waiting for recovery after a restart (runbook W-2, about 5 min)."""
+    return WaitPolicy("settling", limits.reboot_residue, limits.nodes_ready_poll)
+
+
+def check_eventually(
+    check: Callable[[], Findings], wait: Wait, policy: WaitPolicy, description: str
+) -> Findings:
+    """Retry a check until it passes or times out, and return the last attempt's findings.
+
+    The check is not retried if it returns a `PermanentFinding` or if its first attempt is
+    inconclusive.
+
+    Args:
+        check: Returns the current findings. It must bypass the cache after its first call.
+        wait: Polls and shows progress on the terminal.
+        policy: The timeout and the polling interval.
+        description: The awaited condition, for the terminal.
+
+    Raises:
+        InconclusiveError: The first or the last attempt was inconclusive.
+    """
+    findings: Findings = ()
+    last_error: InconclusiveError | None = None
+    attempts, states = 0, set[Findings]()
+    measured_wait = ""
+
+    def attempt() -> Findings:
+        nonlocal findings, last_error, attempts
+        attempts, last_error = attempts + 1, None
+        try:
+            states.add(findings := check())
+        except InconclusiveError as error:
+            findings, last_error = (), error
+            states.add(findings)
+            if attempts > 1:
+                raise
+        return findings
+
+    def is_settled(latest: Findings) -> bool:
+        return not latest or any(isinstance(finding, PermanentFinding) for finding in latest)
+
+    def poll(within: float, shared: str) -> bool:
+        """Poll, and return whether the check settled before the timeout."""
+        nonlocal measured_wait
+        try:
+            wait(
+                attempt,
+                is_settled,
+                within=within,
+                every=policy.every,
+                description=description,
+                shared=shared,
+            )
+        except AssertionError as error:
+            # The findings describe the failure better than the timeout error does.
+            measured_wait = _get_measured_wait(error) or measured_wait
+            return False
+        except InconclusiveError as error:
+            if last_error is None:
+                raise
+            since = _get_measured_wait(error) or _format_attempts(
+                policy.within, attempts, changed=True
+            )
+            raise InconclusiveError(format_findings([str(last_error)], since=since)) from None
+        return True
+
+    in_time = poll(policy.within, policy.name)
+    if not in_time and attempts == 1:
+        # Other gates used up the shared timeout, so the cached results are stale. Try once more.
+        in_time = poll(0.0, "")
+    if (
+        not in_time
+        and policy.stable_for
+        and all(isinstance(finding, ProvisionalFinding) for finding in findings)
+    ):
+        in_time = poll(policy.stable_for + policy.every, "")
+    if last_error is not None:
+        raise last_error
+    if in_time:
+        return findings
+    since = measured_wait or _format_attempts(policy.within, attempts, changed=len(states) > 1)
+    return (*findings, format_findings((), since=since))
+
+
+def _get_measured_wait(error: Exception) -> str:
+    """Return how long a wait has lasted, if that differs from the timeout that it was given."""
+    since = getattr(str(error), "since", "")
+    return str.__str__(since) if isinstance(since, MeasuredWait) else ""
+
+
+def check_consistently(
+    check: Callable[[], Findings], wait: Wait, policy: WaitPolicy, description: str
+) -> Findings:
+    """Repeat a passing check until the timeout, and return the findings of its first failure.
+
+    Args:
+        check: Returns the current findings.
+        wait: Polls and shows progress on the terminal.
+        policy: How long and how often to repeat the check.
+        description: The condition that must last, for the terminal.
+
+    Raises:
+        InconclusiveError: The last attempt was inconclusive.
+    """
+    try:
+        findings = wait(
+            check,
+            bool,
+            within=policy.within,
+            every=policy.every,
+            description=description,
+            shared=policy.name,
+        )
+    except CheckFailedError:
+        return ()
+    return tuple(format_findings([finding], "the state did not last") for finding in findings)

@@ -1,0 +1,242 @@
+"""Finds, reads and merges the user's kubeconfig files by kubectl's rules."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import os
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from datetime import date
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import yaml
+
+from rke2_acceptance.cluster.inventory.document import load_yaml
+from rke2_acceptance.cluster.queries.findings import Fix
+from rke2_acceptance.cluster.transport.errors import TransportError, to_printable_line
+from rke2_acceptance.cluster.transport.kube.kubeconfig_fields import (
+    KubeconfigError,
+    MalformedKubeconfigError,
+    list_named_entries,
+    parse_document,
+)
+from rke2_acceptance.common.workstation.small_file import MIB, UnreadableFileError, read_small_file
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+_MAX_FILE_BYTES: Final = 16 * MIB
+_KINDS: Final = ("cluster", "user", "context")
+_NAME_A_FILE_HINT: Final = Fix("name the file that kubectl uses with --kubeconfig=FILE")
+_CORRECT_FILE_HINT: Final = Fix("correct that file, or get a new one from the cluster's owner")
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    """The fields of a cluster, a user, a context or a plugin, and the file that has them.
+
+    Its methods raise `KubeconfigError` if a field has the wrong type.
+    """
+
+    kind: str
+    file: Path
+    fields: dict[str, Any] = field(repr=False)
+
+    def has(self, name: str) -> bool:
+        """Return whether the field is set. As for kubectl, an empty value does not count."""
+        return self.fields.get(name) not in (None, "", [], {})
+
+    def get_text(self, name: str) -> str:
+        """Return a string field, or "" if it is not set."""
+        return self._require_text(self.fields[name], name) if self.has(name) else ""
+
+    def get_texts(self, name: str) -> tuple[str, ...]:
+        """Return a field that is a list of strings."""
+        return tuple(self._require_text(value, name) for value in self.get_list(name))
+
+    def get_list(self, name: str) -> list[Any]:
+        """Return a field that is a list, which is empty if the field is not set."""
+        values = self.fields[name] if self.has(name) else []
+        if not isinstance(values, list):
+            raise self._build_type_error(name, "a list")
+        return values
+
+    def get_flag(self, name: str) -> bool:
+        """Return a boolean field, or False if it is not set."""
+        value = self.fields[name] if self.has(name) else False
+        if not isinstance(value, bool):
+            raise self._build_type_error(name, "true or false, without quotes")
+        return value
+
+    def get_section(self, name: str) -> Section:
+        """Return a field that is a mapping, which is empty if the field is not set."""
+        return self._require_section(self.fields[name] if self.has(name) else {}, name)
+
+    def get_sections(self, name: str) -> list[Section]:
+        """Return a field that is a list of mappings."""
+        return [self._require_section(value, name) for value in self.get_list(name)]
+
+    def get_path(self, name: str) -> Path:
+        """Return the path in a field. A relative one starts at the kubeconfig's directory."""
+        return Path(os.path.normpath(self.file.absolute().parent / self.get_text(name)))
+
+    def read_file(self, name: str) -> bytes:
+        """Return the content of the file that the field names."""
+        try:
+            return read_small_file(self.get_path(name)).data
+        except UnreadableFileError as error:
+            # The path is not shown, because people paste the key or the token itself there.
+            problem = f"names a file in `{name}` that {error}"
+            fix = f"correct `{name}`; a relative path starts at the kubeconfig's directory"
+            raise KubeconfigError(problem, fix) from None
+
+    def reject_unknown_fields(self, known: Collection[str]) -> None:
+        """Raise if any other field is set, because it might change the server or the identity."""
+        for name in self.fields:
+            if name not in known and self.has(name):
+                problem = f"has {_describe_field(name)} in its {self.kind}, which is not supported"
+                raise KubeconfigError(problem, "correct the field's name, or remove it")
+
+    def _require_text(self, value: object, name: str) -> str:
+        """Return the value as a string that can be passed to the operating system."""
+        # PyYAML reads 2026-01-31 as a date, and kubectl reads it as a string.
+        text = value.isoformat() if type(value) is date else value
+        if not isinstance(text, str):
+            raise self._build_type_error(name, "a string, in quotes if it looks like a number")
+        if "\0" in text or text.encode(errors="replace").decode() != text:
+            raise self._build_type_error(name, "valid text")
+        return text
+
+    def _require_section(self, value: object, name: str) -> Section:
+        """Return the value as a section of the same file."""
+        if not isinstance(value, dict):
+            raise self._build_type_error(name, "a mapping")
+        return Section(f"`{name}`", self.file, value)
+
+    def _build_type_error(self, name: str, expected: str) -> MalformedKubeconfigError:
+        """Return the error for a field whose value has the wrong type."""
+        return MalformedKubeconfigError(
+            f"{_describe_field(name)} in its {self.kind} must be {expected}"
+        )
+
+
+@dataclass(slots=True)
+class MergedKubeconfig:
+    """Several kubeconfigs as one. The first file that sets a name or the current context wins."""
+
+    files: list[Path]
+    current_context: str = ""
+    sections: dict[tuple[str, str], Section] = field(default_factory=dict)
+
+    @property
+    def where(self) -> str:
+        """Return the files' paths for a message."""
+        return ", ".join(format_path(file) for file in self.files)
+
+    def list_names(self, kind: str) -> list[str]:
+        """Return the names of the clusters, the users or the contexts."""
+        return sorted(name for section_kind, name in self.sections if section_kind == kind)
+
+
+def load_kubeconfig_files(path: str | None) -> MergedKubeconfig:
+    """Read the file at `path`, or else the files in $KUBECONFIG, or else ~/.kube/config."""
+    merged = MergedKubeconfig(_find_files(path))
+    for file in merged.files:
+        try:
+            content = _read_file_or_pipe(file)
+        except UnreadableFileError as error:
+            observed = f"the kubeconfig {format_path(file)} {error}"
+            raise TransportError(observed, hint=_NAME_A_FILE_HINT) from None
+        with explain_errors(format_path(file)):
+            _merge_file(merged, file, parse_document(content, load_json_or_yaml) or {})
+    return merged
+
+
+@contextmanager
+def explain_errors(where: str) -> Iterator[None]:
+    """Convert a `KubeconfigError` into a `TransportError` that names the file and has a hint."""
+    try:
+        yield
+    except MalformedKubeconfigError as error:
+        observed = f"the kubeconfig {where} is not valid: {error.problem}"
+        raise TransportError(observed, hint=Fix(error.fix) or _CORRECT_FILE_HINT) from None
+    except KubeconfigError as error:
+        observed = f"the kubeconfig {where} {error.problem}"
+        raise TransportError(observed, hint=Fix(error.fix) or _CORRECT_FILE_HINT) from None
+
+
+def format_path(path: Path) -> str:
+    """Return the path for a message."""
+    return to_printable_line(os.fsencode(path))
+
+
+def _find_files(path: str | None) -> list[Path]:
+    """Return the files to read. Like kubectl, skip those in $KUBECONFIG that do not exist."""
+    if path:
+        # A shell does not expand the tilde in --kubeconfig=~/file.
+        return [Path(os.path.expanduser(path))]  # noqa: PTH111
+    listed = os.environ.get("KUBECONFIG")
+    if not listed:
+        return _find_files("~/.kube/config")
+    names = dict.fromkeys(listed.split(os.pathsep))
+    files = [Path(name) for name in names if os.path.exists(name) and name != os.devnull]  # noqa: PTH110
+    if not files:
+        observed = "none of the files that $KUBECONFIG lists exists"
+        raise TransportError(observed, hint=_NAME_A_FILE_HINT)
+    return files
+
+
+def _read_file_or_pipe(file: Path) -> bytes:
+    """Return the content of a file, or of a pipe such as the shell's `<(COMMAND)`."""
+    with suppress(OSError, ValueError):
+        if file.is_fifo():
+            # If nothing writes to the pipe, this reads it as empty instead of waiting forever.
+            with os.fdopen(os.open(file, os.O_RDONLY | os.O_NONBLOCK), "rb") as pipe:
+                os.set_blocking(pipe.fileno(), True)
+                content = pipe.read(_MAX_FILE_BYTES + 1)
+            if len(content) > _MAX_FILE_BYTES:
+                raise UnreadableFileError(f"is larger than {_MAX_FILE_BYTES // MIB} MiB")
+            return content
+    return read_small_file(file, _MAX_FILE_BYTES).data
+
+
+def load_json_or_yaml(content: bytes) -> object:
+    """Parse the first document in the file, which may be in UTF-16, as PowerShell writes it."""
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
+    if text.lstrip().startswith("{"):
+        # PyYAML rejects JSON that is indented with tabs.
+        with suppress(ValueError):
+            return json.loads(text)
+    try:
+        return load_yaml(text.encode())
+    except yaml.composer.ComposerError:
+        # kubectl reads only the first of several documents.
+        return next(yaml.safe_load_all(text))
+
+
+def _merge_file(merged: MergedKubeconfig, file: Path, document: dict[str, Any]) -> None:
+    """Add whatever the earlier files have not set."""
+    top_level = Section("top level", file, document)
+    if top_level.get_text("kind") not in {"", "Config"}:
+        raise MalformedKubeconfigError("its `kind` is not Config")
+    merged.current_context = merged.current_context or top_level.get_text("current-context")
+    for kind in _KINDS:
+        top_level.get_sections(f"{kind}s")
+        names = set()
+        for raw_name, fields in list_named_entries(document, kind):
+            name = Section(f"list of {kind}s", file, {"name": raw_name}).get_text("name")
+            if name in names:
+                raise MalformedKubeconfigError(f"two of its {kind}s have the same name")
+            names.add(name)
+            merged.sections.setdefault((kind, name), Section(kind, file, fields))
+
+
+def _describe_field(name: object) -> str:
+    """Return the field's name for a message, unless it could be a secret that lost its line."""
+    is_name = isinstance(name, str) and len(name) <= 32 and name.isascii()
+    if is_name and str(name).replace("-", "").replace("_", "").isalpha():
+        return f"the field `{name}`"
+    return "a field with an unusual name"

@@ -1,0 +1,1 @@
+"""What every layer needs: verdicts and finding codes, messages, and local files."""

@@ -1,1 +1,0 @@
-"""One module per component. `health/registry.py` lists the `check_…` functions by id."""

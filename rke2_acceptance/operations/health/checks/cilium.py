@@ -1,0 +1,519 @@
+"""H25 and H26: Cilium runs and connects all nodes, and Hubble loses no events."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import ip_network
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.cluster.inventory.parts import Cni, Part
+from rke2_acceptance.cluster.queries.context import Measurement, node_cause
+from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.host.tcp import Ports
+from rke2_acceptance.cluster.queries.json_models import convert_json
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumNodeObject
+from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects, get_pods
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, value_or_unknown
+from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.components.cilium import status as cli
+from rke2_acceptance.components.cilium.agents import (
+    OPERATOR_LOGS,
+    SHOW_CILIUM_CONFIG,
+    list_joined_nodes,
+)
+from rke2_acceptance.components.cilium.endpoints import POD_POOL_HINT
+from rke2_acceptance.components.cilium.health import (
+    AgentStatus,
+    CiliumCluster,
+    Endpoint,
+    is_component_pod,
+)
+from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
+from rke2_acceptance.components.cilium.release import parse_cilium_config
+from rke2_acceptance.components.cilium.status import (
+    AGENT_DAEMONSET,
+    RELAY_DEPLOYMENT,
+    CiliumStatus,
+    iter_error_messages,
+)
+from rke2_acceptance.operations.health.causes import API_CAUSE
+from rke2_acceptance.operations.health.checks import workloads
+from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Mapping
+
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.kube.model import Reference
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
+    from rke2_acceptance.components.cilium.health import EndpointProbe
+    from rke2_acceptance.components.cilium.status import CiliumStatusReport, ReportedProblems
+    from rke2_acceptance.operations.health.context import HealthContext
+
+_CONFIG_PATH: Final = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
+# Multus and kube-router are left out, because they are commonly run together with Cilium.
+_OTHER_CNI: Final = re.compile(r"\b(canal|flannel|calico-node|weave-net|antrea-agent|kube-ovn)\b")
+
+_MAX_IDENTITIES: Final = 65_535
+_AGENTS_CAUSE: Final = f"workload kube-system/{AGENT_DAEMONSET}"
+_EXPLAINED_BY: Final = (_AGENTS_CAUSE, API_CAUSE)
+_WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
+_NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
+_ENDPOINTS_NOT_READY: Final = re.compile(r"\d+ endpoints are not ready")
+_BROKEN_ENDPOINT_STATES: Final = frozenset({"not-ready", "invalid"})
+
+
+def _check_network(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems of nodes whose agent is Ready, and of Cilium's configuration."""
+    pods = [pod for pod in ctx.query(CiliumCluster).system_pods().values() if pod.healthy]
+    if not (nodes := {pod.node for pod in pods if is_component_pod(AGENT_DAEMONSET, pod)}):
+        names = [daemon_set.metadata for daemon_set in get_objects(ctx, DaemonSet)]
+        if any(name.name == AGENT_DAEMONSET and name.namespace != "kube-system" for name in names):
+            ctx.leave_out("pod CIDRs and configuration", "Cilium is not in kube-system")
+        # Otherwise, the check of the agents has already reported the cause.
+        return
+    yield from _check_other_cni(ctx)
+    yield from _check_pod_cidrs(ctx, nodes)
+    yield from _check_policy_enforcement(ctx)
+    if ctx.cluster.is_api_only:
+        return
+    has_hubble = ctx.applies("Hubble's relay and port", Part.HUBBLE, "H25.hubble-port")
+    if has_hubble and any(is_component_pod(RELAY_DEPLOYMENT, pod) for pod in pods):
+        yield from ctx.for_each_node(
+            _list_probing_nodes(ctx.cluster), lambda _, node: _check_hubble_port(ctx, node, nodes)
+        )
+
+
+def _check_other_cni(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding for each DaemonSet that belongs to another CNI."""
+    for name in (daemon_set.metadata for daemon_set in get_objects(ctx, DaemonSet)):
+        if _OTHER_CNI.search(name.name):
+            message = "this DaemonSet is a second CNI, which conflicts with Cilium"
+            yield _build_finding(
+                "other-cni", str(name), message, name.kubectl("describe", "daemonset")
+            )
+
+
+def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Finding]:
+    """Yield a finding for each node whose pod CIDR is missing, overlapping or out of range."""
+    cidrs = {
+        item.metadata.name: item.spec.ipam.pod_cidrs for item in get_objects(ctx, CiliumNodeObject)
+    }
+    for node in sorted(set(nodes) - cidrs.keys()):
+        message = "the node has no CiliumNode, so other nodes have no route to its pods"
+        yield _build_finding("node", node, message, OPERATOR_LOGS, symptom_of=(node_cause(node),))
+    networks = sorted(
+        (
+            (network, node)
+            for node in cidrs.keys() & nodes
+            for network in map(ip_network, cidrs[node])
+        ),
+        key=lambda pair: (pair[0].version, pair),
+    )
+    for network, node in networks:
+        pods = ctx.cluster.network.pods if network.version == 4 else ctx.cluster.network.pods_v6
+        if pods and (network.network_address not in pods or network.prefixlen < pods.prefixlen):
+            message = f"Cilium gives its pods addresses from {network}, which is outside {pods}"
+            yield _build_finding("pod-cidr", node, message, POD_POOL_HINT, cause="cilium pool")
+    for (first, owner), (second, node) in pairwise(networks):
+        if first.overlaps(second):
+            message = f"its pod CIDR {second} overlaps {first} of {owner}"
+            yield _build_finding("pod-cidr", node, message, OPERATOR_LOGS)
+
+
+def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if Cilium is configured never to enforce NetworkPolicies."""
+    (result,) = ctx.client.send([objects.build_list_request(ctx.cluster, _CONFIG_PATH)]).values()
+    config = objects.parse_response(result, parse_cilium_config)
+    if not config:
+        raise ParseError("the ConfigMap cilium-config has no data")
+    if config.get("enable-policy") == "never":
+        message = "NetworkPolicies are not enforced, because `enable-policy` is `never`"
+        yield _build_finding(
+            "policies", "cilium", message, f"{SHOW_CILIUM_CONFIG} | grep enable-policy"
+        )
+
+
+def _list_known_nodes(cluster: Cluster) -> list[Node]:
+    """Return the nodes whose address may be used. That of an unreachable node is not trusted."""
+    return [node for node in cluster.nodes if not node.unreachable_reason]
+
+
+def _list_probing_nodes(cluster: Cluster) -> tuple[Node, ...]:
+    """Return two nodes, so that every node is probed from another one at a linear cost."""
+    nodes = _list_known_nodes(cluster)
+    return tuple(nodes[:2]) if len(nodes) > 1 else ()
+
+
+def _list_hubble_targets(cluster: Cluster, source: Node) -> dict[str, str]:
+    """Return the names of the nodes that this node probes, by `address/port`."""
+    first, *others = _list_known_nodes(cluster)
+    return {
+        f"{node.address}/{HUBBLE_PORT}": node.name
+        for node in (others if source == first else [first])
+    }
+
+
+def _check_hubble_port(
+    ctx: HealthContext, source: Node, nodes: Collection[str]
+) -> Iterator[Finding]:
+    """Yield a finding for each of `nodes` whose Hubble port is unreachable from `source`."""
+    targets = _list_hubble_targets(ctx.cluster, source)
+    closed = ctx.query(Ports).find_closed(source.name, tuple(targets), ctx.limits.connect)
+    for target, reason in closed.items():
+        if (node := targets[target]) in nodes:
+            message = f"Hubble's port {HUBBLE_PORT} is unreachable from {source.name}: {reason}"
+            diagnose = f"on {source.name}: nc -vz -w 3 {target.replace('/', ' ')}"
+            yield _build_finding(
+                "hubble-port", node, message, diagnose, symptom_of=(node_cause(node),)
+            )
+
+
+def _build_finding(kind: str, subject: str, message: str, diagnose: str, **fields: Any) -> Finding:
+    """Return a finding with the code `H25.<kind>` that a waiver for `cilium` covers."""
+    fields |= {"diagnose": (diagnose,), "waivable_as": (("H25", "cilium"),)}
+    return Finding(message, code=f"H25.{kind}", where=subject, **fields)
+
+
+def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the findings about Cilium's components, addresses, identities and pod network."""
+    portion = "`cilium status` and the pod addresses"
+    if ctx.cluster.is_api_only:
+        checks = [_check_controllers, _check_identities, _check_network]
+    else:
+        has_cli = ctx.applies(portion, Part.CILIUM_CLI, "H25.error", "H25.addresses")
+        check_components = _check_status if has_cli else _check_controllers
+        checks = [check_components, _check_identities, _check_pod_network, _check_network]
+    for check in checks:
+        yield from ctx.isolate("cilium", check(ctx), symptom_of=_EXPLAINED_BY)
+
+
+def check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a warning for each agent whose monitor has lost events in the last 24 hours.
+
+    Events that Hubble's ring buffer overwrites are not counted, because that is no loss.
+    """
+    return ctx.isolate("cilium", _check_lost_events(ctx), symptom_of=_EXPLAINED_BY)
+
+
+def _check_controllers(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems of Cilium's workloads according to the API, for want of its CLI."""
+    yield from workloads.check_cni_agents(ctx, "H25.missing", Cni.CILIUM)
+    relay = [cli.RELAY_DEPLOYMENT] if ctx.cluster.has(Part.HUBBLE) else []
+    yield from workloads.check_required_workloads(
+        ctx, "H25.missing", AGENT_DAEMONSET, cli.OPERATOR_DEPLOYMENT, *relay
+    )
+
+
+def _check_status(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems that `cilium status` reports, and one if a node has no agent."""
+    status = ctx.query(CiliumStatus).report()
+    pods = _get_pods(ctx)
+    if cli.is_uninstalled(status):
+        finding = cli.describe_uninstalled(ctx.cluster)
+        yield _classify_gate_finding(
+            "H25.missing", AGENT_DAEMONSET, finding, urgency=Urgency.CLUSTER_DOWN
+        )
+        return
+    for component, finding in cli.check_cilium_deployments(status, ctx.cluster):
+        yield _classify_gate_finding("H25.missing", component, finding)
+    for component, name, problems in status.problems:
+        yield from _check_error_entry(ctx, status, pods, (component, name, problems))
+    for component, counts in status.pod_counts:
+        ctx.record(Measurement("cilium_ready_pods", counts.ready, "", component, counts.desired))
+    yield from _check_addresses(ctx, status, pods)
+    if not status.is_complete:
+        yield _describe_unknown(ctx, "cilium", "`cilium status` could not collect everything")
+        return
+    reported = {*(status.pod_state or ()), *(status.errors or ())}
+    if ctx.cluster.has(Part.HUBBLE) and cli.RELAY_DEPLOYMENT not in reported:
+        yield _describe_unknown(
+            ctx, "cilium", f"`cilium status` says nothing about {cli.RELAY_DEPLOYMENT}"
+        )
+    desired = dict(status.pod_counts)[AGENT_DAEMONSET].desired
+    if desired < (registered := len(list_joined_nodes(ctx.query(Nodes).via_api(), ctx.cluster))):
+        yield Finding(
+            f"the DaemonSet schedules agents on only {desired} of {registered} nodes",
+            code="H25.missing",
+            where=f"kube-system/{AGENT_DAEMONSET}",
+            diagnose=(f"kubectl -n kube-system describe daemonset {AGENT_DAEMONSET}",),
+            cause=_AGENTS_CAUSE,
+            waivable_as=_WAIVABLE_AS_CILIUM,
+        )
+
+
+def _check_error_entry(
+    ctx: HealthContext,
+    status: CiliumStatusReport,
+    pods: Mapping[str, Pod],
+    entry: tuple[str, str, ReportedProblems],
+) -> Iterator[Finding]:
+    """Yield a finding for one entry of the report's `errors`, unless it is a normal transition."""
+    component, name, problems = entry
+    if not problems.errors and all(
+        _is_harmless(status, name, warning) for warning in problems.warnings or ()
+    ):
+        return
+    # The entry is about the whole component, or about a pod that has been replaced meanwhile.
+    unready = [pod for pod in pods.values() if is_component_pod(component, pod) and not pod.healthy]
+    affected = [pods[name]] if name in pods else unready
+    crashing = any(
+        "CrashLoopBackOff" in text for text in iter_error_messages(problems.errors or ())
+    )
+    if affected and not crashing and all(_is_in_transition(ctx, pod) for pod in affected):
+        return
+    finding = cli.describe_problems(status, component, name, problems, ctx.cluster)
+    # A waiver may name any node that Cilium's own output mentions.
+    output = f"{name} {problems.errors} {problems.warnings}"
+    mentioned = [("H25", node.name) for node in ctx.cluster.nodes if node.name in output]
+    finding = Finding(finding, waivable_as=mentioned)
+    fields: dict[str, Any] = {"symptom_of": _list_node_causes(affected)}
+    if component == AGENT_DAEMONSET and name in pods and pods[name].node:
+        fields |= {"subject": pods[name].node, "urgency": Urgency.NODE_DOWN}
+    if problems.errors:
+        yield _classify_gate_finding("H25.error", component, finding, **fields)
+    else:
+        yield _classify_gate_finding("H25.warning", component, finding, level=Level.WARN, **fields)
+
+
+def _is_harmless(status: CiliumStatusReport, agent: str, warning: object) -> bool:
+    """Return whether the warning is only about endpoints that are starting or regenerating."""
+    if not _ENDPOINTS_NOT_READY.fullmatch(str(warning)):
+        return False
+    endpoints = convert_json((status.cilium_endpoints or {}).get(agent) or [], list[Endpoint])
+    return not any(endpoint.status.state in _BROKEN_ENDPOINT_STATES for endpoint in endpoints)
+
+
+def _is_in_transition(ctx: HealthContext, pod: Pod) -> bool:
+    """Return whether the pod is starting or terminating, and has not taken too long yet."""
+    ready = pod.get_condition("Ready")
+    if pod.deleting or ready is None:
+        since = pod.since
+    else:
+        since = None if ready.status == "True" else ready.since
+    recent = since is not None and (ctx.now - since).total_seconds() < ctx.limits.transition
+    return recent and not _NOT_A_TRANSITION.search(pod.reason)
+
+
+def _check_addresses(
+    ctx: HealthContext, status: CiliumStatusReport, pods: Mapping[str, Pod]
+) -> Iterator[Finding]:
+    """Yield a finding for each agent that is running out of pod IP addresses."""
+    limit = ctx.limits.pod_addresses_used_percent
+    for name, subject, agent in _list_agents(ctx, status, pods):
+        if isinstance(agent, Finding):
+            yield agent
+        elif not (match := re.search(r"IPv4: (\d+)/(\d+)", agent.ipam.status)):
+            yield _describe_unknown(ctx, subject, f"{excerpt(name)} does not report its addresses")
+        else:
+            used, total = int(match[1]), int(match[2])
+            percent = 100 * used / total if total else 100
+            if name in pods:
+                ctx.record(
+                    Measurement("pod_addresses_used", percent, "percent", subject, None, limit)
+                )
+            if percent >= limit:
+                yield Finding(
+                    f"{used} of {total} pod addresses of {excerpt(name)} are in use",
+                    code="H25.addresses",
+                    where=subject,
+                    expected=f"expected under {limit:g} %",
+                    diagnose=("kubectl get pods -A -o wide --sort-by=.spec.nodeName",),
+                    fix=("move pods to other nodes",),
+                    waivable_as=(("H25", name),),
+                )
+
+
+def _check_identities(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if the cluster is running out of Cilium identities."""
+    count = ctx.query(CiliumCluster).count_identities()
+    limit = round(_MAX_IDENTITIES * ctx.limits.cilium_identities_used_percent / 100)
+    ctx.record(Measurement("cilium_identities", count, maximum=limit, trend=True))
+    if count >= limit:
+        yield Finding(
+            f"{count} of {_MAX_IDENTITIES} identities are in use, usually because of one label",
+            code="H25.identities",
+            where="cilium",
+            urgency=Urgency.AT_RISK,
+            expected=f"expected under {limit}",
+            diagnose=("kubectl get ciliumidentities --show-labels",),
+        )
+
+
+def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding for each node that an agent cannot reach through the pod network."""
+    # During a roll, kubectl might pick the agent on the node that is being changed.
+    if ctx.cluster.has(Part.RUNBOOK_SITE) and not ctx.roll:
+        health = ctx.query(CiliumCluster).probes()
+    elif agent := _find_ready_agent(ctx):
+        health = ctx.query(CiliumCluster).probes_of(agent)
+    else:
+        message = "no Cilium agent is Ready, so the pod network cannot be tested"
+        yield Finding(
+            message,
+            code="H25.unknown",
+            where="cilium",
+            level=Level.UNKNOWN,
+            symptom_of=_EXPLAINED_BY,
+        )
+        return
+    if health is None or not any(probe.address for probe in health.nodes.values()):
+        message = "Cilium's health checking is disabled, so the pod network is not tested"
+        diagnose = (f"{SHOW_CILIUM_CONFIG} | grep health-checking",)
+        yield Finding(
+            message, code="H25.probes-disabled", where="cilium", level=Level.WARN, diagnose=diagnose
+        )
+        return
+    agents = {
+        pod.node: pod for pod in _get_pods(ctx).values() if is_component_pod(AGENT_DAEMONSET, pod)
+    }
+    peers = {
+        node: probe
+        for node, probe in health.nodes.items()
+        if node != health.local_node
+        and probe.address
+        and _was_serving(ctx, agents.get(node), probe)
+    }
+    failed = {node: probe for node, probe in peers.items() if probe.failed}
+    ctx.record(Measurement("pod_network_unreachable_nodes", len(failed), maximum=0))
+    # If an agent reaches no other node, the problem is most likely on the agent's own node.
+    isolated = len(failed) == len(peers) > 1
+    for node, probe in failed.items():
+        subject = health.local_node if isolated else node
+        yield Finding(
+            (
+                f"the pod network is down between {health.local_node} and "
+                + ("every other node" if isolated else node)
+            ),
+            code="H25.pod-network",
+            where=subject,
+            urgency=Urgency.NODE_DOWN,
+            details=tuple(
+                f"{protocol} to {node}: {excerpt(error)}" for protocol, error in probe.failed
+            ),
+            diagnose=(
+                "kubectl -n kube-system exec ds/cilium -c cilium-agent -- cilium-health status",
+            ),
+            fix=declare_steps(
+                Effect.HARMLESS,
+                "allow the tunnel (UDP 8472 for VXLAN), ICMP and TCP 4240 between the nodes",
+            ),
+            symptom_of=(node_cause(subject),),
+        )
+
+
+def _find_ready_agent(ctx: HealthContext) -> Reference | None:
+    """Return a Ready agent on a Ready node, in whichever namespace Cilium is installed."""
+    ready_nodes = {name for name, node in get_nodes(ctx).items() if node.is_ready}
+    changing = list_nodes_in_transition(ctx.roll) if ctx.roll else []
+    agents = sorted(
+        (pod for pod in get_pods(ctx) if pod.workload.endswith(f"/{AGENT_DAEMONSET}")),
+        key=lambda pod: pod.node in changing,
+    )
+    return next((pod for pod in agents if pod.ready and pod.node in ready_nodes), None)
+
+
+def _was_serving(ctx: HealthContext, agent: Pod | None, probe: EndpointProbe) -> bool:
+    """Return whether the node's agent was Ready when it was probed. If not, that is the cause."""
+    if agent is None:
+        return True
+    # A roll must wait for a probe that succeeds, or it would go on before the next one has run.
+    if agent.node in ctx.changed:
+        return agent.healthy
+    return agent.healthy and not (probe.probed_at and agent.since and probe.probed_at < agent.since)
+
+
+def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a warning for each agent whose count of lost events has grown in 24 hours."""
+    status = ctx.query(CiliumStatus).report()
+    pods = _get_pods(ctx)
+    total = 0
+    for name, subject, agent in _list_agents(ctx, status, pods):
+        if isinstance(agent, Finding):
+            yield agent
+        elif lost := _measure_lost_events(ctx, name, pods.get(name), agent.node_monitor.lost):
+            total += lost
+            message = f"{excerpt(name)} lost {lost} events in 24 hours, so Hubble's flows have gaps"
+            yield Finding(
+                message,
+                code="H26.lost-events",
+                where=subject,
+                level=Level.WARN,
+                urgency=Urgency.AT_RISK,
+            )
+    ctx.record(Measurement("hubble_lost_events", total, maximum=0))
+
+
+def _measure_lost_events(ctx: HealthContext, name: str, pod: Pod | None, lost: int) -> int:
+    """Return how many events an agent has lost in 24 hours. Each restart begins a new counter."""
+    restarts = sum(count for _, count in pod.restart_counts) if pod else 0
+    if pod is None or not restarts:
+        return ctx.measure_growth(name, lost)
+    counter = f"{name} after restart {restarts}"
+    started = None if counter in ctx.history.counters else pod.since
+    return ctx.measure_growth(counter, lost, started=started)
+
+
+def _list_agents(
+    ctx: HealthContext, status: CiliumStatusReport, pods: Mapping[str, Pod]
+) -> Iterator[tuple[str, str, AgentStatus | Finding]]:
+    """Yield each agent's pod name, its node, and its status or an UNKNOWN finding.
+
+    An agent that is starting has no status yet, and is left out.
+    """
+    if not status.cilium_status:
+        yield "", "cilium", _describe_unknown(ctx, "cilium", "`cilium status` reached no agent")
+    rolling_out = any(
+        is_component_pod(AGENT_DAEMONSET, agent_pod) and _is_in_transition(ctx, agent_pod)
+        for agent_pod in pods.values()
+    )
+    for name, report in (status.cilium_status or {}).items():
+        pod = pods.get(name)
+        subject = pod.node if pod else f"kube-system/{AGENT_DAEMONSET}"
+        if report:
+            yield name, subject, convert_json(report, AgentStatus)
+        elif not (_is_in_transition(ctx, pod) if pod else rolling_out):
+            message = f"`cilium status` could not reach the agent {excerpt(name)}"
+            yield name, subject, _describe_unknown(ctx, subject, message, [pod] if pod else [])
+
+
+def _get_pods(ctx: HealthContext) -> Mapping[str, Pod]:
+    """Return the pods of kube-system. Without them, no error can be excused as a transition."""
+    pods = value_or_unknown(ctx.query(CiliumCluster).system_pods)
+    return {} if isinstance(pods, Unknown) else pods
+
+
+def _list_node_causes(pods: Iterable[Pod]) -> tuple[str, ...]:
+    """Return the root-cause key of each pod's node, for grouping related findings."""
+    return tuple(node_cause(pod.node) for pod in pods if pod.node)
+
+
+def _describe_unknown(
+    ctx: HealthContext, subject: str, message: str, pods: Iterable[Pod] = ()
+) -> Finding:
+    """Return an UNKNOWN finding that is a symptom if Cilium, the API or a pod's node is down."""
+    causes = (*_list_node_causes(pods), *_EXPLAINED_BY)
+    diagnose = (cli.format_cilium_status_hint(ctx.cluster),)
+    code = f"{ctx.check}.unknown"
+    return Finding(
+        message, code=code, where=subject, level=Level.UNKNOWN, diagnose=diagnose, symptom_of=causes
+    )
+
+
+def _classify_gate_finding(code: str, component: str, finding: Finding, **fields: Any) -> Finding:
+    """Return a gate's finding about a Cilium component with a code, a cause and these fields."""
+    return Finding(
+        finding.observed,
+        code=code,
+        where=fields.pop("subject", f"kube-system/{component}"),
+        expected=finding.expected,
+        details=finding.details,
+        cause=f"workload kube-system/{component}",
+        waivable_as=(*_WAIVABLE_AS_CILIUM, *finding.waivable_as),
+        hint=finding.hint,
+        **fields,
+    )

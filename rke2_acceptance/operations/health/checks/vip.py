@@ -1,0 +1,145 @@
+"""H24 and part of H35: one server holds the VIP, and keepalived runs as the inventory says."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.cluster.queries.context import Measurement
+from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
+from rke2_acceptance.cluster.queries.results import Unknown, require_known
+from rke2_acceptance.components.nodes.units import check_unit_running
+from rke2_acceptance.components.vip.design import check_keepalived_config
+from rke2_acceptance.components.vip.keepalived import Keepalived
+from rke2_acceptance.components.vip.vip import (
+    Vip,
+    check_no_worker_has_vip,
+    check_vip_on_preferred_server,
+)
+from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.health.causes import API_CAUSE
+from rke2_acceptance.operations.health.policy import classify_message
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.components.vip.vip import InterfaceAddress
+    from rke2_acceptance.operations.health.context import HealthContext
+
+
+def check_one_holder(
+    ctx: HealthContext, code: str, diagnose: tuple[str, ...], symptom_of: tuple[str, ...]
+) -> Iterator[Finding]:
+    """Yield a finding unless exactly one server announces the VIP on its network."""
+    vip, holders, routed, is_complete = ctx.cluster.network.vip, [], False, True
+    if vip is None:
+        ctx.leave_out("the VIP's holder", "the inventory has no `network.vip`", code)
+        return
+    for status in ctx.query(Vip).status().nodes:
+        if isinstance(status.vip, Unknown):
+            is_complete = False
+            yield from classify_message(
+                f"{ctx.check}.unknown",
+                status.node,
+                status.vip.reason,
+                ctx.cluster,
+                level=Level.UNKNOWN,
+            )
+        elif any(address.interface != "lo" for address in status.vip):
+            holders.append(status.node)
+        elif status.vip:
+            routed = True
+    if routed and not holders:
+        # With BGP, every server has the VIP on its loopback interface and the routers choose one.
+        ctx.leave_out("the VIP's holder", "the VIP is on the loopback interface, so it is routed")
+        return
+    ctx.record(Measurement("vip_holders", len(holders), minimum=1, maximum=1))
+    if holders[1:]:
+        message = f"{len(holders)} servers hold the VIP {vip}: {', '.join(holders)}"
+    elif not holders and is_complete:
+        message = f"no server holds the VIP {vip}"
+    else:
+        return
+    yield Finding(
+        message,
+        code=code,
+        where="VIP",
+        urgency=Urgency.CLUSTER_DOWN,
+        expected="expected 1",
+        diagnose=diagnose,
+        cause="" if holders else API_CAUSE,
+        symptom_of=(causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE, *symptom_of),
+    )
+
+
+def check_keepalived(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the findings about keepalived, in as much detail as the inventory describes it."""
+    if ctx.cluster.keepalived:
+        yield from _check_design(ctx)
+        return
+    reason = "the inventory has no `keepalived` table"
+    ctx.leave_out("keepalived's configuration", reason, "H24.configuration")
+    yield from ctx.for_each_node(ctx.cluster.api_servers, _check_running)
+    stopped = tuple(causes.keepalived_cause(node.name) for node in ctx.cluster.api_servers)
+    diagnose = tuple(format_unit_hint(node.name, "keepalived") for node in ctx.cluster.api_servers)
+    yield from check_one_holder(ctx, "H24.vip", diagnose, stopped)
+
+
+def _check_running(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a failure if keepalived is stopped on the server, or a warning if it is absent."""
+    unit = ctx.query(Units).keepalived(node)
+    if unit.load == "not-found":
+        message = "keepalived is not installed, so this server cannot take over the VIP"
+        yield Finding(
+            message, code="H24.stopped", where=node.name, level=Level.WARN, urgency=Urgency.AT_RISK
+        )
+        return
+    check = partial(check_unit_running, unit, node.name)
+    yield from ctx.from_gate(
+        "H24.stopped", node.name, check, cause=causes.keepalived_cause(node.name)
+    )
+
+
+def _check_design(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding unless the preferred server holds the VIP and keepalived is set up right.
+
+    These are the checks of gates C.3 and B.7, evaluated on a single reading.
+    """
+    cluster = ctx.cluster
+    vip_status = ctx.query(Vip).status()
+    included = tuple(node for node in cluster.nodes if ctx.includes(node.name))
+    workers = Vip(replace(cluster, nodes=included), ctx.client).worker_addresses()
+    ctx.record(Measurement("vip_holders", len(vip_status.holders), minimum=1, maximum=1))
+    # keepalived gives up the VIP when it stops, and when the local API server is not ready.
+    not_ready = (causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE)
+    stopped = tuple(causes.keepalived_cause(node.name) for node in cluster.api_servers)
+    yield from ctx.from_gate(
+        "H24.vip",
+        "VIP",
+        lambda: check_vip_on_preferred_server(vip_status, cluster),
+        symptom_of=(*not_ready, *stopped),
+        cause="" if vip_status.holders else API_CAUSE,
+        urgency=Urgency.DEGRADED if len(vip_status.holders) == 1 else Urgency.CLUSTER_DOWN,
+    )
+    for name, addresses in workers.items():
+        check = partial(_check_worker, name, addresses)
+        yield from ctx.from_gate("H24.vip", name, check)
+    configuration = ctx.query(Keepalived).configuration
+    for finding in ctx.from_gate(
+        "H24.configuration", "VIP", lambda: check_keepalived_config(configuration(), cluster)
+    ):
+        # The check script can only be tried while the local API server is ready.
+        outages = (*finding.symptom_of, *not_ready, causes.etcd_member_cause(finding.where))
+        yield finding.copy_with(symptom_of=outages) if finding.level is Level.UNKNOWN else finding
+
+
+def _check_worker(name: str, addresses: tuple[InterfaceAddress, ...] | Unknown) -> Iterable[str]:
+    """Return a finding if the worker holds the VIP.
+
+    Raises:
+        InconclusiveError: The worker is unreachable.
+    """
+    return check_no_worker_has_vip({name: require_known(addresses)})

@@ -1,0 +1,94 @@
+"""Examines claims and volume attachments, and follows them to their storage driver."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.kube.storage import Claim, StorageClass, VolumeAttachment
+from rke2_acceptance.operations.health.examination.steps import (
+    Step,
+    follow_error,
+    lead_to_pods,
+    lead_to_replicas,
+    list_warnings,
+)
+from rke2_acceptance.operations.health.examination.subjects import Kind, Subject
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
+    from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
+
+_GENERIC_WORDS: Final = frozenset(
+    {"csi", "driver", "io", "com", "org", "net", "k8s", "kubernetes", "rancher", "storage", ""}
+)
+_WAITING_REASONS: Final = frozenset({"FailedBinding", "ExternalProvisioning"})
+_DRIVER_POD: Final = re.compile(r"csi|provisioner|driver-deployer|longhorn-manager")
+_VOLUME_NAME: Final = re.compile(r"pvc-[0-9a-f-]{36}")
+_MISSING_DRIVER: Final = re.compile(r"(?:driver name|does not contain driver) ([\w.-]+)")
+
+
+def examine_claim(reader: ObjectReader, name: str) -> Step | None:
+    """Return why a claim is not bound, or None if it is."""
+    claim = reader.find_object(name, Claim)
+    if claim is None or claim.phase == "Bound":
+        return None
+    step = Step(f"claim {name}", (f"claim {name}",))
+    command = claim.metadata.kubectl("describe", "pvc")
+    events = step.read_events(reader, Claim.kind_name, claim.metadata, claim.uid)
+    waits = [event.summary for event in events if event.reason in _WAITING_REASONS]
+    step.add_messages("event", list_warnings(events) or waits, command)
+    step.leads += follow_error(reader, step)
+    if step.is_conclusive:
+        return step
+    # The local-path provisioner creates a volume with a pod that is named after that volume.
+    volumes = tuple(_VOLUME_NAME.findall(step.error_text))
+    helpers = [pod for pod in reader.platform_pods if pod.name.endswith(volumes)]
+    step.leads += lead_to_pods(reader, helpers)
+    if storage_class := reader.find_object(claim.spec.storage_class_name or "", StorageClass):
+        step.leads += _lead_to_driver(reader, storage_class.provisioner)
+    return step
+
+
+def examine_attachment(reader: ObjectReader, name: str) -> Step | None:
+    """Return the error of a volume's attachment, or lead to the driver that ignores it."""
+    attachment = reader.find_object(name, VolumeAttachment)
+    if attachment is None:
+        return None
+    error = attachment.status.attach_error or attachment.status.detach_error
+    step = Step(f"attachment {name}", (f"H20.attachment {name}",), has_failed=error is not None)
+    if error:
+        command = attachment.metadata.kubectl("describe", "volumeattachment")
+        step.add_messages("status", [error.message], command)
+    if not (attachment.status.attached or step.is_conclusive):
+        step.leads += _lead_to_driver(reader, attachment.spec.attacher, attachment.spec.node_name)
+    return step
+
+
+def follow_volumes(reader: ObjectReader, pod: PodSummary, error: str) -> Iterator[Subject]:
+    """Yield the driver, the claims and the attachments for which a pod may be waiting."""
+    if match := _MISSING_DRIVER.search(error):
+        yield from _lead_to_driver(reader, match[1], pod.node)
+    for name in pod.claims:
+        claim = reader.find_object(f"{pod.namespace}/{name}", Claim)
+        if claim is None:
+            continue
+        yield Subject(Kind.CLAIM, str(claim))
+        # The volume may be stuck on another node, so all of its attachments count.
+        for attachment in reader.list_objects(VolumeAttachment):
+            if claim.volume and attachment.spec.source.persistent_volume_name == claim.volume:
+                yield Subject(Kind.ATTACHMENT, attachment.name)
+
+
+def _lead_to_driver(reader: ObjectReader, driver: str, node: str = "") -> Iterator[Subject]:
+    """Yield the broken pods of a driver. No field links them to it, so they are found by name."""
+    words = set(re.split(r"[./]", driver.replace("harvesterhci", "harvester"))) - _GENERIC_WORDS
+    for workload, pods in reader.pods_by_workload.items():
+        if not (_DRIVER_POD.search(workload) and any(word in workload for word in words)):
+            continue
+        current = [pod for pod in pods if not pod.finished]
+        if pods[0].owner == "DaemonSet":
+            yield from lead_to_pods(reader, (pod for pod in current if pod.node == node))
+        yield from lead_to_replicas(reader, current)

@@ -1,0 +1,222 @@
+"""Applies the start rules of rolls to the nodes that a restore will start.
+
+The restore corrects a server's `server` and token itself, so `settings.py` checks those.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
+from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nodes
+from rke2_acceptance.cluster.queries.query import or_unknown
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.components.nodes.private_files import PrivateFiles
+from rke2_acceptance.components.nodes.setting_keys import FORMS, Form, get_component_flags
+from rke2_acceptance.components.nodes.setting_values import describe_value
+from rke2_acceptance.components.nodes.start_rules.each_node import check_nodes
+from rke2_acceptance.components.nodes.start_rules.host_rules import check_host_can_restart
+from rke2_acceptance.components.nodes.start_rules.identity import check_identity
+from rke2_acceptance.components.nodes.start_rules.node_password import (
+    PASSWORD_PATH,
+    check_password_not_empty,
+)
+from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
+from rke2_acceptance.components.nodes.start_rules.server_url import check_server_url
+from rke2_acceptance.components.nodes.start_rules.settings_on_disk import (
+    check_settings_on_disk,
+    describe_changes,
+)
+from rke2_acceptance.components.nodes.start_rules.shared_settings import ServerSettings
+from rke2_acceptance.components.nodes.start_rules.tokens import (
+    check_node_token,
+    read_cluster_tokens,
+)
+from rke2_acceptance.components.nodes.start_rules.versions import check_version_accepts_node
+from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
+from rke2_acceptance.operations.restore.conditions import format_acceptance_hint
+from rke2_acceptance.operations.restore.observation import RestoreObserver
+from rke2_acceptance.operations.roll_checks.startup.nodes import find_running_settings
+from rke2_acceptance.procedures.rolls.version import Rke2Version
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Iterable, Mapping
+
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.query import Query
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+    from rke2_acceptance.operations.restore.actions import Action
+    from rke2_acceptance.operations.restore.context import RestoreContext
+    from rke2_acceptance.operations.restore.state import NodeState
+
+_MAX_NAMES: Final = 5
+
+
+@dataclass(frozen=True, slots=True)
+class _KnownSettings:
+    """The settings with which those on a node's disk are compared.
+
+    Attributes:
+        in_snapshot: What each node was started with when the snapshot was taken.
+        latest: What each node was last started with. Without the API, that is `in_snapshot`.
+        servers: The servers' settings on disk, and those that the restored cluster has.
+    """
+
+    in_snapshot: Mapping[Node, ConfigValues]
+    latest: Mapping[Node, ConfigValues]
+    servers: ServerSettings
+
+
+def list_nodes_to_start(ctx: RestoreContext) -> list[NodeState]:
+    """Return the nodes that have answered, and that this restore has not started yet."""
+    return ctx.observation.list_unmarked(ctx.attempt.id, "started")
+
+
+def require_returned_nodes_can_start(ctx: RestoreContext, action: Action) -> None:
+    """Raise if the action starts a node that `before` could not check, and RKE2 would fail."""
+    for command in action.commands:
+        is_due = command.step in {"start", "restart"} and command.node in ctx.attempt.unchecked
+        if is_due and not ctx.attempt.accepts("startup", command.node):
+            try:
+                findings = ctx.evaluate(partial(check_nodes_can_start, only=command.node))
+            except InconclusiveError as error:
+                reasons = split_into_findings(error)
+                findings = tuple(Finding(reason, level=Level.UNKNOWN) for reason in reasons)
+            acceptance = format_acceptance_hint(f"startup {command.node}")
+            ctx.require(
+                finding.copy_with(hint="\n".join(filter(None, [finding.hint, acceptance])))
+                for finding in map(Finding, findings)
+            )
+
+
+def check_nodes_can_start(ctx: RestoreContext, only: str = "") -> Query[Findings]:
+    """Return the reasons why RKE2 would not start on the nodes, with the version they will run."""
+    nodes = [state.node for state in list_nodes_to_start(ctx) if only in {"", state.name}]
+    read_settings = ctx.query(Startup).settings.subquery
+    present = [state.node for state in ctx.observation.nodes.values()]
+    registered, results = yield (
+        _read_node_objects(ctx),
+        {node: or_unknown(read_settings(node)) for node in present},
+    )
+    on_disk = {
+        node: result.values
+        for node, result in results.items()
+        if isinstance(result, StartupSettings)
+    }
+    # Only `before` reads the snapshot. After the reset, the API has its Nodes.
+    contents = ctx.run.verification.contents
+    in_snapshot = _get_recorded_settings(ctx, contents.node_objects if contents else registered)
+    latest = in_snapshot | _get_recorded_settings(ctx, registered)
+    control_planes = ctx.cluster.control_planes
+    servers = ServerSettings(
+        {node: on_disk[node] for node in control_planes if node in on_disk},
+        {node: in_snapshot[node] for node in control_planes if node in in_snapshot},
+    )
+    if ctx.attempt.version:
+        changed = {node: on_disk[node] for node in nodes if node in on_disk}
+        ctx.show("config", describe_changes_since_snapshot(changed, in_snapshot))
+    known = _KnownSettings(in_snapshot, latest, servers)
+    return (yield from check_nodes(nodes, partial(_check_node, ctx, known)))
+
+
+def _read_node_objects(ctx: RestoreContext) -> Query[Iterable[RegisteredNode]]:
+    """Return the Nodes of the running API, or none if it is down."""
+    server = ctx.observation.find_api_server(ctx.attempt.uid)
+    if server is None:
+        return ()
+    read_api = ctx.query(RestoreObserver).read_api.subquery
+    registered = yield or_unknown(read_api(server.node, RegisteredNode.path, parse_nodes))
+    return () if registered is None or isinstance(registered, Unknown) else registered.nodes
+
+
+def _get_recorded_settings(
+    ctx: RestoreContext, objects: Iterable[RegisteredNode]
+) -> dict[Node, ConfigValues]:
+    """Return the settings that RKE2 has recorded on each of these Node objects."""
+    by_name = {node.name: node for node in objects}
+    recorded = {node: find_running_settings(by_name, node) for node in ctx.cluster.nodes}
+    return {node: values for node, values in recorded.items() if values is not None}
+
+
+def _check_node(
+    ctx: RestoreContext, known: _KnownSettings, node: Node
+) -> Generator[Any, Any, None]:
+    """Yield the requests and the findings for one node."""
+    state = ctx.observation.nodes[node.name]
+    try:
+        startup: StartupSettings = yield from ctx.query(Startup).settings.subquery(node)
+    except InvalidFileError as error:
+        yield from split_into_findings(error)
+        return
+    # That the newer version has started with a value proves nothing for a rollback.
+    proven = (known.in_snapshot if ctx.attempt.version else known.latest).get(node, {})
+    yield from check_settings_on_disk(ctx, node, startup, proven, known.servers)
+    yield from check_node_prerequisites(ctx, node, allows_guard=True)
+    # The reset forgets etcd's members, so a server need not have the address of its Node.
+    yield from check_identity(ctx, node, startup, known.latest.get(node, startup.values), None)
+    # The restore readmits a node that has another password than the snapshot knows.
+    files = yield ctx.query(PrivateFiles).read.subquery(node, [PASSWORD_PATH])
+    yield from check_password_not_empty(files[PASSWORD_PATH])
+    if not state.is_server:
+        yield from check_server_url(ctx.cluster, node, startup, proven)
+        yield from _check_agent_token(ctx, state)
+    version = None
+    try:
+        version = Rke2Version.parse(ctx.attempt.version or state.version)
+    except ValueError:
+        observed = "its version of RKE2 is not known, so no rule about a version was applied"
+        yield Finding(observed, level=Level.WARN)
+    else:
+        yield from check_version_accepts_node(ctx, node, startup, version)
+    yield from check_host_can_restart(ctx, node, version)
+
+
+def _check_agent_token(ctx: RestoreContext, agent: NodeState) -> Generator[Any, Any, None]:
+    """Yield a finding if the agent has no token, or a wrong one that the restore leaves alone."""
+    token = agent.settings.token
+    server_hashes = (ctx.attempt.password_hash, *ctx.attempt.outdated_hashes)
+    if token and token.password.startswith(server_hashes):
+        return
+    if token and not any(state.settings.stored_token for state in ctx.observation.servers):
+        observed = "its token was not checked, because no server has stored the cluster's tokens"
+        yield Finding(observed, level=Level.WARN)
+        return
+    tokens = yield from read_cluster_tokens(ctx, [agent.node])
+    yield from check_node_token(ctx, tokens, agent.node)
+
+
+def describe_changes_since_snapshot(
+    on_disk: Mapping[Node, ConfigValues], in_snapshot: Mapping[Node, ConfigValues]
+) -> list[str]:
+    """Return a line for each setting that has changed since the snapshot, with its nodes."""
+    names_by_change: dict[str, list[str]] = {}
+    for node, values in on_disk.items():
+        if node in in_snapshot:
+            for key, phrase in describe_changes(node, values, in_snapshot[node]).items():
+                change = phrase + _format_changed_flags(key, values, in_snapshot[node])
+                names_by_change.setdefault(change, []).append(node.name)
+    lines = [
+        f"{format_first_names(names, _MAX_NAMES)}: {change}"
+        for change, names in names_by_change.items()
+    ]
+    if lines:
+        lines.insert(0, "Make sure that the old version accepts these changes since the snapshot:")
+    if missing := [node.name for node in on_disk if node not in in_snapshot]:
+        names = format_first_names(missing, _MAX_NAMES)
+        lines.append(f"The snapshot lacks the settings of {names}, so they were not compared.")
+    return lines
+
+
+def _format_changed_flags(key: str, new: ConfigValues, old: ConfigValues) -> str:
+    """Return the names of the flags that differ in a setting such as `kubelet-arg`, or ""."""
+    if FORMS[key] is not Form.ARGUMENT:
+        return ""
+    different = get_component_flags(new, key).items() ^ get_component_flags(old, key).items()
+    names = sorted({describe_value(name) for name, _ in different})
+    return f" ({', '.join(names)})" if names else ""

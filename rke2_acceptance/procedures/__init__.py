@@ -1,0 +1,1 @@
+"""The order of the work: gates and their prerequisites, the runbook, and rolls."""

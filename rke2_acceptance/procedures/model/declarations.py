@@ -1,0 +1,62 @@
+"""The phases, gates and claims that a user declares, in the form in which the log records them."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from rke2_acceptance.common.messages.text import sanitize
+
+_MAX_MESSAGE_LENGTH = 1_000
+
+
+class DeclarationError(ValueError):
+    """A declaration cannot be used. The message is one sentence that starts with its location."""
+
+    def __init__(self, location: str, problem: str) -> None:
+        super().__init__(sanitize(f"{location}: {problem}", _MAX_MESSAGE_LENGTH))
+
+
+class PhaseDeclaration(Struct, frozen=True, omit_defaults=True):
+    """One call of `phase`. Its `location` has the form `file:line`."""
+
+    name: str
+    title: str
+    location: str
+    after: tuple[str, ...] = ()
+
+
+class GateDeclaration(Struct, frozen=True, omit_defaults=True):
+    """One test with `@gate` and a new ID. `Gate` describes the fields that it shares.
+
+    Attributes:
+        after: The gates and phases for which it waits, besides those for which its phase waits.
+        removed_on: The date on which a run found that the test no longer exists.
+        digest: The digest of the test's code, and of the definitions that it uses.
+    """
+
+    id: str
+    claim: str
+    location: str
+    hosts: tuple[str, ...] = ()
+    after: tuple[str, ...] = ()
+    drill: bool = False
+    attested: bool = False
+    creates: bool = False
+    deferrable: bool = False
+    removed_on: str = ""
+    digest: str = ""
+
+
+class Declarations(Struct, frozen=True, omit_defaults=True):
+    """Everything that a user has added to the built-in procedures, in the order of the files.
+
+    Attributes:
+        claims: The ID and the new claim of each built-in gate whose claim was edited.
+    """
+
+    phases: tuple[PhaseDeclaration, ...] = ()
+    gates: tuple[GateDeclaration, ...] = ()
+    claims: tuple[tuple[str, str], ...] = ()
+
+    def __bool__(self) -> bool:
+        return bool(self.phases or self.gates or self.claims)

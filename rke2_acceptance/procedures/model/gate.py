@@ -1,0 +1,183 @@
+"""The definitions of gates, and of the steps that group them, which the console calls phases."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum, StrEnum
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.parts import Part
+
+
+class Step(Enum):
+    """The base of a procedure's steps. A subclass lists them in the order in which they run."""
+
+    _value_: str
+
+    @property
+    def marker(self) -> str:
+        """Return the pytest marker of this phase's gates, such as `gate_c`."""
+        return f"gate_{self.value.lower()}"
+
+    @property
+    def position(self) -> float:
+        """Return the phase's zero-based position in the execution order."""
+        return list(type(self)).index(self)
+
+
+class DeclaredStep(Step):
+    """A step that a user has declared. Each is the only member of its own subclass."""
+
+    declared_position: float
+
+    @property
+    def position(self) -> float:
+        """Return a number between the positions of the built-in steps before and after it."""
+        return self.declared_position
+
+
+class GateScope(StrEnum):
+    """Whether a gate has one verdict for the cluster, or one for each node of a role."""
+
+    CLUSTER = "cluster"
+    CONTROL_PLANE = "control-plane"
+    WORKER = "worker"
+    API_SERVER = "api-server"
+    SELECTED = "selected"
+
+
+@dataclass(frozen=True, slots=True)
+class Gate:
+    """One gate of a procedure.
+
+    Attributes:
+        phase: The phase that the gate belongs to.
+        scope: Whether it has one verdict, or one for each node of a role.
+        id: The stable identifier, which is the gate's key in the apply log.
+        title: The claim that the gate checks, in one sentence.
+        section: The section of the runbook that defines the gate; empty if no runbook applies.
+        stop: The runbook's STOP clause, and what to do next.
+        short_title: The title on the console, required if `title` exceeds 60 characters. It may
+            contain `{servers}` (their number), etcd's `{members}` (`3 voters`), `{nodes}`
+            (`3 of 3`) and the VIP's `{holder}`.
+        drill: The gate stops, moves, reboots, drains or restores something.
+        needs_authorization: The gate changes something, so a named person must authorize it.
+        impact: What a built-in drill disrupts, such as `stops one server`. It is shown with every
+            suggested command that would run the drill.
+        attested: A named person attests the gate; it is never measured.
+        creates: The gate creates temporary objects and deletes them again.
+        attestable: The gate is measured where the inventory gives access, and attested otherwise.
+        has_cleanup_stop: The gate is measured, but can order a CLEANUP STOP, whose resolution a
+            person must attest.
+        attested_with_drill: The gate is attested together with a drill that predates the log.
+        deferrable: The runbook defers the gate for as long as a measured reason applies.
+        list_items_to_attest: Returns the items of an attestable gate that cannot be measured with
+            this inventory. If there are none, an attestation is refused.
+        depends_on: The gates that must be satisfied first.
+        needs_previous_phase: The prerequisites of the gate's phase must be satisfied first.
+        blocks_next_phase: The gate is a prerequisite of the next phase.
+        verdict_reusable: The verdict counts in later runs. This is false for claims that must be
+            true at the moment of the run.
+        about_cluster: The verdict is invalidated by a restore, or if the cluster cannot be
+            identified. This is false for claims about the workstation, people or machines.
+        deviation: Why the gate does not use the runbook's literal command.
+        is_custom: This is an operator's custom check, which no other gate depends on.
+        one_time: The gate belongs to a drill that is done once, so an adoption attests it too.
+        requires: The parts without which the gate is left out.
+        find_refusal: Returns why the drill is not safe on a cluster, which leaves it out too.
+        queries: The queries that the gate's test makes, as `fixture.method`, such as
+            `etcd.membership`. Their first requests are sent in one batch when the phase starts.
+            Only a query without arguments, or with just a `node`, can be listed.
+        reads: What the test itself reads with `host`, `get_host` or `kube`, and where, in words for
+            `--plan`. It may contain `{node}`, which is the gate's node or else the first server,
+            and `{admin_host}`.
+        examines_nodes: If the gate does not pass, the logs of its node, or else of the servers and
+            the nodes that it names, are searched for the cause, provided that RKE2 is down there.
+        symptom_of: The measured causes and the other gates that can explain its findings.
+        hosts: The roles and host names on which a gate with the scope `SELECTED` runs.
+        depends_on_steps: Further phases whose gates must be satisfied first.
+        declared_at: The file and line of a gate that a user has declared, or else empty.
+        code_digest: The digest of such a gate's code, as the latest run has found it.
+    """
+
+    id: str
+    phase: Step
+    title: str
+    section: str
+    stop: str
+    short_title: str = ""
+    scope: GateScope = GateScope.CLUSTER
+    drill: bool = False
+    needs_authorization: bool = False
+    attested: bool = False
+    creates: bool = False
+    attestable: bool = False
+    has_cleanup_stop: bool = False
+    attested_with_drill: bool = False
+    deferrable: bool = False
+    list_items_to_attest: Callable[[Cluster], tuple[str, ...]] | None = None
+    depends_on: tuple[str, ...] = ()
+    needs_previous_phase: bool = True
+    blocks_next_phase: bool = True
+    verdict_reusable: bool = True
+    about_cluster: bool = True
+    deviation: str | None = None
+    is_custom: bool = False
+    one_time: bool = False
+    requires: frozenset[Part] = frozenset()
+    find_refusal: Callable[[Cluster], str | None] | None = None
+    queries: tuple[str, ...] = ()
+    reads: str = ""
+    examines_nodes: bool = False
+    hosts: tuple[str, ...] = ()
+    depends_on_steps: tuple[Step, ...] = ()
+    declared_at: str = ""
+    symptom_of: tuple[str, ...] = ()
+    code_digest: str = ""
+    impact: str = ""
+
+    @property
+    def is_declared(self) -> bool:
+        """Return whether a user has added this gate to the runbook."""
+        return bool(self.declared_at)
+
+    @property
+    def is_user_code(self) -> bool:
+        """Return whether a user wrote the test, either as a custom check or as a gate."""
+        return self.is_custom or self.is_declared
+
+    @property
+    def attestable_retroactively(self) -> bool:
+        """Return whether a person may attest that the gate was done before the log existed."""
+        return self.drill or self.attested_with_drill
+
+    @property
+    def adoptable(self) -> bool:
+        """Return whether the gate is a one-time step for which `--adopt` accepts an attestation."""
+        return self.one_time or (self.drill and not self.deferrable and not self.is_custom)
+
+    @property
+    def accepts_attestation(self) -> bool:
+        """Return whether a named person may submit an attestation for this gate."""
+        return self.has_cleanup_stop or self.is_satisfied_by(Verdict.ATTESTED)
+
+    def is_satisfied_by(self, verdict: Verdict, *, adopted: bool = False) -> bool:
+        """Return whether the verdict satisfies this gate.
+
+        ATTESTED counts only if the gate can be attested, and DEFERRED only if the runbook defers
+        it, regardless of what a log contains. For an `adopted` gate both count: ATTESTED means that
+        the step was done, and DEFERRED that it was not.
+        """
+        if adopted and self.adoptable:
+            return verdict.satisfies_dependents
+        if verdict is Verdict.ATTESTED:
+            return self.attested or self.attestable or self.attestable_retroactively
+        if verdict is Verdict.DEFERRED:
+            return self.deferrable
+        return verdict is Verdict.PASS

@@ -1,0 +1,27 @@
+"""The runbook's gates in order. A gate's test refers to its entry by ID: `@gate("C.1")`."""
+
+from dataclasses import replace
+from typing import Final
+
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.tables import (
+    f6,
+    phase_0,
+    phase_b,
+    phase_c,
+    phase_d,
+    phase_d2,
+    phase_e,
+    phase_f,
+    phase_g,
+    phase_w,
+)
+from rke2_acceptance.procedures.runbook.tables.symptoms import list_possible_causes
+
+_TABLES_UNTIL_JOIN: Final = (phase_0, phase_b, phase_c, f6, phase_e, phase_d)
+_TABLES_AFTER_JOIN: Final = (phase_d2, phase_w, phase_f, phase_g)
+GATES: Final[tuple[Gate, ...]] = tuple(
+    replace(gate, symptom_of=list_possible_causes(gate))
+    for table in (*_TABLES_UNTIL_JOIN, *_TABLES_AFTER_JOIN)
+    for gate in table.GATES
+)

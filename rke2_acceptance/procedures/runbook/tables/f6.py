@@ -1,0 +1,152 @@
+"""Phase F6, acceptance on control planes only."""
+
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import deviations
+
+_SECTION = "Phase F6"
+_STOP_PRECONDITIONS = (
+    "any P1-P4 item not PASS: do NOT run F6-2/F6-3; the cluster stays up (read-only F6-1 is the "
+    "only permitted test); escalate to the lead"
+)
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="F6-1",
+        short_title="etcd: {servers} voters today",
+        phase=Phase.F6,
+        title="etcd has one started voting member per control plane today",
+        section=f"{_SECTION}, F6-1",
+        stop="member count != 3 or any member not started",
+        queries=("etcd.membership",),
+        blocks_next_phase=False,
+        deviation=deviations.ETCDCTL,
+    ),
+    Gate(
+        id="P1",
+        short_title="etcd has quorum and the API is ready now",
+        phase=Phase.F6,
+        title="etcd has quorum and /readyz through the VIP is ok right now",
+        section=f"{_SECTION}, P1",
+        stop=_STOP_PRECONDITIONS,
+        depends_on=("F6-1",),
+        blocks_next_phase=False,
+        verdict_reusable=False,
+        deviation=deviations.READYZ,
+        one_time=True,
+    ),
+    Gate(
+        id="P2",
+        short_title="etcd snapshot saved and copied to the bastion",
+        phase=Phase.F6,
+        title="a snapshot is saved and copied out of cp01's failure domain",
+        section=f"{_SECTION}, P2",
+        stop=_STOP_PRECONDITIONS,
+        needs_authorization=True,
+        depends_on=("P1",),
+        blocks_next_phase=False,
+        verdict_reusable=False,
+        deviation=(
+            "the snapshot is streamed to the bastion through this process and is never written "
+            "to /tmp"
+        ),
+        one_time=True,
+    ),
+    Gate(
+        id="P3",
+        short_title="snapshot and copy are intact and identical",
+        phase=Phase.F6,
+        title=(
+            "the snapshot and its database are intact, the token opens it, and both hosts "
+            "independently compute the same SHA-256 of it"
+        ),
+        section=f"{_SECTION}, P3",
+        stop=_STOP_PRECONDITIONS,
+        needs_authorization=True,
+        depends_on=("P2",),
+        blocks_next_phase=False,
+        verdict_reusable=False,
+        one_time=True,
+    ),
+    Gate(
+        id="P4",
+        phase=Phase.F6,
+        title="a named person authorizes the API downtime",
+        section=f"{_SECTION}, P4",
+        stop=_STOP_PRECONDITIONS,
+        needs_authorization=True,
+        attested=True,
+        blocks_next_phase=False,
+        verdict_reusable=False,
+        one_time=True,
+    ),
+    Gate(
+        id="F6-2",
+        short_title="outage of one control plane",
+        phase=Phase.F6,
+        title="the API stays available through the VIP while one control plane is down",
+        section=f"{_SECTION}, F6-2",
+        stop="API via VIP fails while one CP is stopped (stop the whole apply)",
+        drill=True,
+        impact="stops one server",
+        needs_authorization=True,
+        depends_on=("P1", "P2", "P3", "P4"),
+        deviation=deviations.ONE_OUTAGE_ALLOWED,
+        blocks_next_phase=False,
+        one_time=True,
+    ),
+    Gate(
+        id="F6-3",
+        short_title="restore from the snapshot",
+        phase=Phase.F6,
+        title="the snapshot is restored, and the restored cluster is healthy",
+        section=f"{_SECTION}, F6-3",
+        stop="reset or restore failure: STOP and escalate with the full output; do NOT retry",
+        drill=True,
+        impact="takes the API down and resets etcd",
+        needs_authorization=True,
+        depends_on=("P1", "P2", "P3", "P4", "F6-2"),
+        deviation="the peers' databases are moved aside before the reset, and removed only once "
+        "F6-2R has passed",
+        one_time=True,
+    ),
+    Gate(
+        id="F6-3.journal",
+        short_title="journals are clean since the restore",
+        phase=Phase.F6,
+        title="the journals of all control planes are clean since the restore",
+        section=f"{_SECTION}, F6-3 step 6",
+        stop="corruption, checksum, panic or db damage in a journal: the restore test is FAILED",
+        attested_with_drill=True,
+        depends_on=("F6-3",),
+        needs_previous_phase=False,
+        one_time=True,
+    ),
+    Gate(
+        id="F6-1R",
+        short_title="etcd: {servers} voters after the restore",
+        phase=Phase.F6,
+        title="etcd has one started voting member per control plane after the restore",
+        section=f"{_SECTION}, F6-3 (re-run F6-1)",
+        stop="member count != 3 or any member not started",
+        depends_on=("F6-3",),
+        needs_previous_phase=False,
+        deviation=deviations.ETCDCTL,
+        one_time=True,
+    ),
+    Gate(
+        id="F6-2R",
+        short_title="outage of one control plane, after the restore",
+        phase=Phase.F6,
+        title="after the restore, the API stays available while one control plane is down",
+        section=f"{_SECTION}, F6-3 (re-run F6-2)",
+        stop="API via VIP fails while one CP is stopped (stop the whole apply)",
+        drill=True,
+        impact="stops one server",
+        needs_authorization=True,
+        depends_on=("F6-3", "F6-3.journal", "F6-1R"),
+        deviation=deviations.ONE_OUTAGE_ALLOWED,
+        needs_previous_phase=False,
+        one_time=True,
+    ),
+)

@@ -1,0 +1,99 @@
+"""Phase B, the first control plane."""
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import deviations
+
+_SECTION = "Validation gate B"
+_STOP_B = (
+    "any playbook play fails (do not re-run blindly; read the failure first); /readyz via VIP "
+    "fails; etcd member count != 1; keepalived not active on cp01"
+)
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="B.1",
+        short_title="API answers through the VIP",
+        phase=Phase.B,
+        title="/readyz through the VIP is ok, queried from the bastion's network",
+        section=_SECTION,
+        stop=_STOP_B,
+        queries=("api.readyz_through_vip",),
+        deviation=deviations.READYZ,
+        examines_nodes=True,
+    ),
+    Gate(
+        id="B.2",
+        phase=Phase.B,
+        title="keepalived is active on the first control plane",
+        section=_SECTION,
+        stop=_STOP_B,
+        queries=("units.keepalived",),
+        reads="on {node}: whether keepalived is active, until it is",
+        requires=frozenset({Part.KEEPALIVED}),
+    ),
+    Gate(
+        id="B.3",
+        short_title="VIP on {holder} only",
+        phase=Phase.B,
+        title="exactly one control plane holds the VIP, the highest-priority one whose API is "
+        "ready",
+        section=_SECTION,
+        stop=_STOP_B,
+        queries=("vip.status", "vip.worker_addresses"),
+        requires=frozenset({Part.KEEPALIVED}),
+    ),
+    Gate(
+        id="B.4",
+        short_title="the VIP answers every ping",
+        phase=Phase.B,
+        title="pings from the bastion to the VIP have no packet loss",
+        section=_SECTION,
+        stop=_STOP_B,
+        queries=("network.ping_vip",),
+        requires=frozenset({Part.KEEPALIVED}),
+    ),
+    Gate(
+        id="B.5",
+        short_title="etcd: a voter on each applied control plane",
+        phase=Phase.B,
+        title=(
+            "etcd has one started voting member on each control plane where RKE2 is applied, "
+            "including the first"
+        ),
+        section=_SECTION,
+        stop=_STOP_B,
+        queries=("etcd.membership", "rke2.applied_servers"),
+        deviation=deviations.ETCDCTL,
+    ),
+    Gate(
+        id="B.6",
+        short_title="the first control plane is registered",
+        phase=Phase.B,
+        title="the first control plane is registered; its Ready state is recorded but not checked",
+        section=_SECTION,
+        stop=_STOP_B,
+        queries=("nodes.via_kubectl",),
+        examines_nodes=True,
+    ),
+    Gate(
+        id="B.7",
+        short_title="keepalived: as designed, its check works",
+        phase=Phase.B,
+        title="keepalived is configured as designed and its check script works",
+        section="Phase B, keepalived design facts",
+        stop=_STOP_B,
+        queries=("rke2.applied_servers", "keepalived.configuration"),
+        requires=frozenset({Part.KEEPALIVED}),
+    ),
+    Gate(
+        id="B.8",
+        short_title="RKE2 is configured as the inventory says",
+        phase=Phase.B,
+        title="RKE2's effective configuration matches the cluster facts",
+        section="0 item 7; Phase B",
+        stop=_STOP_B,
+        queries=("rke2.applied_servers", "rke2.configuration"),
+    ),
+)

@@ -1,0 +1,103 @@
+"""Phase C, quorum."""
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
+from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import deviations
+
+_SECTION = "Validation gate C"
+_STOP_C = (
+    "member count != 3; /readyz fails; keepalived not active on all three CPs; API via VIP fails "
+    "with one CP stopped or during VIP failover; any platform workload found on a CP"
+)
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="C.1",
+        short_title="etcd: {servers} voters, all alive",
+        phase=Phase.C,
+        title="etcd has one started voting member per control plane, in one cluster, all alive",
+        section=_SECTION,
+        stop=_STOP_C,
+        queries=("etcd.membership", "etcd_status.via_all_servers"),
+        deviation=deviations.ETCDCTL,
+        requires=frozenset({Part.ETCD}),
+        examines_nodes=True,
+    ),
+    Gate(
+        id="C.2",
+        short_title="API answers through the VIP",
+        phase=Phase.C,
+        title="/readyz through the VIP is ok, queried from the bastion's network",
+        section=_SECTION,
+        stop=_STOP_C,
+        queries=("api.readyz_through_vip",),
+        deviation=deviations.READYZ,
+        examines_nodes=True,
+    ),
+    Gate(
+        id="C.3",
+        short_title="keepalived runs on {nodes}, VIP on {holder} only",
+        phase=Phase.C,
+        title="keepalived is active on each control plane and exactly one holds the VIP",
+        section=_SECTION,
+        stop=_STOP_C,
+        queries=("units.keepalived", "vip.status", "vip.worker_addresses"),
+        reads="on {node}: whether keepalived is active, until it is",
+        scope=GateScope.CONTROL_PLANE,
+        requires=frozenset({Part.KEEPALIVED}),
+    ),
+    Gate(
+        id="C.4",
+        short_title="{servers} control planes are registered",
+        phase=Phase.C,
+        title="the control planes are registered; NotReady is expected before phase E",
+        section=_SECTION,
+        stop=_STOP_C,
+        queries=("nodes.via_kubectl",),
+        examines_nodes=True,
+    ),
+    Gate(
+        id="C.5",
+        short_title="VIP failover",
+        phase=Phase.C,
+        title="VIP failover: the VIP moves to the best healthy peer and comes back",
+        section=f"{_SECTION}, VIP failover test",
+        stop=_STOP_C,
+        drill=True,
+        impact="moves the VIP, with a short API outage",
+        needs_authorization=True,
+        depends_on=("C.1", "C.2", "C.3", "C.4"),
+        requires=frozenset({Part.KEEPALIVED}),
+    ),
+    Gate(
+        id="C.6",
+        short_title="one control plane stopped",
+        phase=Phase.C,
+        title="one control plane stopped: the API through the VIP survives",
+        section=f"{_SECTION}, one-CP-outage test",
+        stop=_STOP_C,
+        drill=True,
+        impact="stops one server",
+        needs_authorization=True,
+        depends_on=("C.1", "C.2", "C.3", "C.4"),
+        deviation=deviations.ONE_OUTAGE_ALLOWED,
+    ),
+    Gate(
+        id="C.7",
+        phase=Phase.C,
+        title="the taints of each control plane are recorded",
+        section=f"{_SECTION}, CP workload check",
+        stop=_STOP_C,
+        queries=("nodes.via_kubectl",),
+    ),
+    Gate(
+        id="C.8",
+        phase=Phase.C,
+        title="no platform workload runs on any control plane",
+        section=f"{_SECTION}, CP workload check",
+        stop=_STOP_C,
+        queries=("pods.via_kubectl", "nodes.via_kubectl"),
+        requires=frozenset({Part.AGENTS, Part.SERVER_TAINT}),
+    ),
+)

@@ -1,0 +1,85 @@
+"""Phase D, workers join."""
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
+from rke2_acceptance.procedures.runbook.phases import Phase
+
+_SECTION = "Phase D, platform workers join"
+_STOP_JOIN = (
+    "a failed per-worker join gate aborts before the next worker joins; read what the play said of "
+    "it before anything is run again"
+)
+_STOP_READY = (
+    "a worker that stays NotReady is a FAILURE to investigate (Cilium agent attachment issue), "
+    "never expected"
+)
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="D.1",
+        short_title="worker registered, its agent runs",
+        phase=Phase.D,
+        title=(
+            "the worker is registered with its inventory name and address, and its agent is active"
+        ),
+        section=f"{_SECTION}, per-worker join gate",
+        stop=_STOP_JOIN,
+        queries=("nodes.node_object", "units.rke2", "rke2.config_values"),
+        reads="on {node}: whether rke2-agent is active, until it is",
+        scope=GateScope.WORKER,
+        requires=frozenset({Part.AGENTS}),
+        examines_nodes=True,
+    ),
+    Gate(
+        id="D.2",
+        short_title="only the workers have the platform label",
+        phase=Phase.D,
+        title="exactly the inventory's workers carry the worker label",
+        section=f"{_SECTION}, per-worker join gate",
+        stop=_STOP_JOIN,
+        reads="from the Kubernetes API: the labels of all nodes",
+        requires=frozenset({Part.AGENTS, Part.WORKER_LABEL}),
+    ),
+    Gate(
+        id="D.3",
+        short_title="control planes are tainted NoSchedule",
+        phase=Phase.D,
+        title="each control plane has the control-plane taint with NoSchedule",
+        section=f"{_SECTION}, play 2",
+        stop="a control plane without the taint takes workload; do not join workers before",
+        reads="from the Kubernetes API: the taints of all nodes",
+        requires=frozenset({Part.SERVER_TAINT}),
+    ),
+    Gate(
+        id="D.4",
+        short_title="only root can read kubelet.kubeconfig",
+        phase=Phase.D,
+        title="the worker's kubelet.kubeconfig is owned by root and has mode 0600",
+        section=f"{_SECTION}, data-dir gate",
+        stop=_STOP_JOIN,
+        reads="on {node}, as root: the type, owner, mode and size of kubelet.kubeconfig",
+        scope=GateScope.WORKER,
+        requires=frozenset({Part.AGENTS}),
+    ),
+    Gate(
+        id="D.5",
+        phase=Phase.D,
+        title="the worker has become Ready and stays Ready",
+        section=f"{_SECTION}, Ready state after join",
+        stop=_STOP_READY,
+        queries=("node_heartbeat.for_node",),
+        scope=GateScope.WORKER,
+        requires=frozenset({Part.AGENTS}),
+        examines_nodes=True,
+    ),
+    Gate(
+        id="D.6",
+        phase=Phase.D,
+        title="no taint is left on the worker",
+        section=f"{_SECTION}, play 3",
+        stop=_STOP_READY,
+        reads="from the Kubernetes API: the taints of {node}, until it has none",
+        scope=GateScope.WORKER,
+        requires=frozenset({Part.AGENTS}),
+    ),
+)

@@ -1,0 +1,242 @@
+"""Phase D2, full validation: nodes and components, temporary pods, and Cilium with Hubble."""
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+
+_SECTION = "Phase D2, built-in gates"
+_CILIUM_SECTION = "Phase D2, full Cilium acceptance"
+_STOP_PODS = (
+    "any selector returning pods that are not all Running+Ready, or missing entirely; fix before "
+    "phase W"
+)
+
+_PODS_SECTION = "Phase D2"
+_STOP_DNS = "DNS gate failing (zero parsed answers, or any answer outside 10.68.0.0/16)"
+_SANDBOX_DEVIATION = "the pods run in a temporary namespace, which is deleted with them"
+
+POD_GATES: tuple[Gate, ...] = (
+    Gate(
+        id="D2.dns",
+        short_title="cluster DNS answers a pod",
+        phase=Phase.D2,
+        title=(
+            "the kubernetes service's FQDN resolves from a pod to an address in the service CIDR"
+        ),
+        section=f"{_PODS_SECTION}, DNS gate",
+        stop=_STOP_DNS,
+        creates=True,
+        deviation=(
+            f"{_SANDBOX_DEVIATION}; the verdict depends on the answers, because nslookup exits 1 "
+            "despite a valid answer if another record type is not found"
+        ),
+    ),
+    Gate(
+        id="D2.dns-utils",
+        short_title="cluster DNS answers busybox",
+        phase=Phase.D2,
+        title=(
+            "the kubernetes service's FQDN resolves from busybox to an address in the service CIDR"
+        ),
+        section=f"{_PODS_SECTION}, dns-utils",
+        stop=_STOP_DNS,
+        creates=True,
+        deviation=(
+            f"{_SANDBOX_DEVIATION}; busybox 1.29 and later ignores the search list for a name "
+            "with a dot, so `nslookup kubernetes.default` fails on a healthy cluster: the FQDN "
+            "is checked, and the short name is only recorded"
+        ),
+    ),
+    Gate(
+        id="D2.sched",
+        short_title="pods land on platform workers",
+        phase=Phase.D2,
+        title="pods with and without the platform node selector are scheduled on platform workers",
+        section=f"{_PODS_SECTION}, scheduling gate",
+        stop="sched-check not placed on a platform-labeled node",
+        creates=True,
+        deviation=(
+            f"{_SANDBOX_DEVIATION}; a pod without selector or toleration runs in addition to the "
+            "runbook's pod, because the selector alone does not test the taints"
+        ),
+    ),
+    Gate(
+        id="D2.netpol",
+        short_title="a default-deny NetworkPolicy drops traffic",
+        phase=Phase.D2,
+        title="a default-deny policy drops a probe that got through before",
+        section=f"{_PODS_SECTION}, NetworkPolicy sample",
+        stop="NetworkPolicy probe NOT dropped",
+        creates=True,
+        deviation=(
+            f"{_SANDBOX_DEVIATION}; the same probe must first succeed without the policy, and "
+            "Hubble must show the drop, because a probe that merely fails proves nothing"
+        ),
+        requires=frozenset({Part.NETWORK_POLICY}),
+    ),
+)
+
+_STOP_CONNECTIVITY = "cilium connectivity test failures; fix before phase W"
+_STOP_HUBBLE = "hubble observe empty; fix before phase W"
+_PORT_FORWARD_DEVIATION = (
+    "`hubble` does not forward a port by itself, so each query opens a port-forward to "
+    "hubble-relay on a free port and closes it afterwards"
+)
+
+CILIUM_GATES: tuple[Gate, ...] = (
+    Gate(
+        id="D2.status",
+        short_title="cilium status: no error, no warning",
+        phase=Phase.D2,
+        title="`cilium status` reports no errors or warnings, and an agent on every node",
+        section=_CILIUM_SECTION,
+        stop="missing cilium-ds pod on any node; fix before phase W",
+        queries=("cilium_status.report", "nodes.via_api", "rollouts.cilium"),
+        deviation=(
+            "the status is polled as JSON until it is healthy, because the text output is "
+            "coloured and lacks the KVStore, Conntrack and ControllerStatus lines that the "
+            "runbook looks for"
+        ),
+        requires=frozenset({Part.CILIUM, Part.CILIUM_CLI}),
+    ),
+    Gate(
+        id="D2.connectivity",
+        short_title="Cilium's connectivity test passes",
+        phase=Phase.D2,
+        title=(
+            "the connectivity test passes: to pods on other nodes, to services, and to external "
+            "hosts"
+        ),
+        section=_CILIUM_SECTION,
+        stop=_STOP_CONNECTIVITY,
+        creates=True,
+        deviation=(
+            "`cilium connectivity test` runs with the inventory's images and with --verbose, "
+            "the only way to see what was tested; the namespaces that it leaves behind are "
+            "deleted"
+        ),
+        requires=frozenset({Part.CILIUM, Part.CILIUM_CLI}),
+    ),
+    Gate(
+        id="D2.hubble",
+        short_title="hubble-relay sees flows of every node",
+        phase=Phase.D2,
+        title="hubble-relay is connected to every node, and its flow count is increasing",
+        section=_CILIUM_SECTION,
+        stop=_STOP_HUBBLE,
+        queries=("hubble.status", "nodes.via_api"),
+        deviation=(
+            f"{_PORT_FORWARD_DEVIATION}; the status is read as JSON, because the command exits 0 "
+            "even if nodes are unavailable"
+        ),
+        requires=frozenset({Part.CILIUM, Part.CILIUM_CLI, Part.HUBBLE}),
+    ),
+    Gate(
+        id="D2.flows",
+        phase=Phase.D2,
+        title="Hubble shows real flows with identities and verdicts",
+        section=_CILIUM_SECTION,
+        stop=_STOP_HUBBLE,
+        queries=("hubble.recent_flows", "nodes.via_api"),
+        deviation=(
+            f"{_PORT_FORWARD_DEVIATION}; hubble v0.13 does not accept `--from-cluster` without a "
+            "value, so the newest flows of each node are requested as JSON"
+        ),
+        requires=frozenset({Part.CILIUM, Part.CILIUM_CLI, Part.HUBBLE}),
+    ),
+)
+
+
+def _build_component_gate(
+    gate_id: str, title: str, *parts: Part, component: str, queries: tuple[str, ...] = ()
+) -> Gate:
+    """Define a phase D2 gate that checks the pods of one system component."""
+    return Gate(
+        id=gate_id,
+        phase=Phase.D2,
+        title=title,
+        section=_SECTION,
+        stop=_STOP_PODS,
+        queries=queries,
+        reads=f"from the Kubernetes API: the pods of {component}, until they are Ready",
+        requires=frozenset(parts),
+    )
+
+
+BUILT_IN_GATES: tuple[Gate, ...] = (
+    Gate(
+        id="D2.nodes",
+        short_title="all nodes are registered and stay Ready",
+        phase=Phase.D2,
+        title="exactly the inventory's nodes are registered, and all are Ready and stay Ready",
+        section=_SECTION,
+        stop="any node not Ready after the retry window (60 x 10 s); fix before phase W",
+        queries=("node_heartbeat.for_all_nodes", "units.rke2_by_node", "nodes.via_api"),
+        examines_nodes=True,
+    ),
+    Gate(
+        id="D2.labels",
+        phase=Phase.D2,
+        title="only the workers carry the label, with its exact value",
+        section=_SECTION,
+        stop="a platform worker without the exact label, or the label on another node",
+        reads="from the Kubernetes API: the labels of all nodes",
+        requires=frozenset({Part.AGENTS, Part.WORKER_LABEL}),
+    ),
+    _build_component_gate("D2.coredns", "CoreDNS is Running and Ready", component="CoreDNS"),
+    _build_component_gate(
+        "D2.autoscaler",
+        "the CoreDNS autoscaler is Running and Ready",
+        component="the CoreDNS autoscaler",
+    ),
+    _build_component_gate(
+        "D2.metrics",
+        "metrics-server is Running and Ready",
+        Part.METRICS_SERVER,
+        component="metrics-server",
+    ),
+    _build_component_gate(
+        "D2.operator",
+        "at least two Cilium operators are Running and Ready",
+        Part.CILIUM,
+        component="the Cilium operator",
+    ),
+    _build_component_gate(
+        "D2.relay",
+        "Hubble relay is Running and Ready",
+        Part.CILIUM,
+        Part.HUBBLE,
+        component="Hubble relay",
+    ),
+    _build_component_gate(
+        "D2.agents",
+        "exactly one Cilium agent is Running and Ready on each node",
+        Part.CILIUM,
+        queries=("rollouts.cilium",),
+        component="the Cilium agent",
+    ),
+    _build_component_gate(
+        "D2.kube-proxy",
+        "exactly one kube-proxy is Running and Ready on each node",
+        Part.KUBE_PROXY,
+        component="kube-proxy",
+    ),
+    Gate(
+        id="D2.ciliumnodes",
+        short_title="each node has a separate pod CIDR",
+        phase=Phase.D2,
+        title="each node has one CiliumNode with a separate pod CIDR inside the pod network",
+        section=_CILIUM_SECTION,
+        stop="any podCIDR outside 10.64.0.0/14; fewer CiliumNode objects than nodes",
+        queries=("ciliumnodes.by_name",),
+        deviation=(
+            "`kubectl get ciliumnodes` has no podCIDR column, so each object's "
+            "`.spec.ipam.podCIDRs` is read; Cilium may use a different pool than "
+            "Node.spec.podCIDR"
+        ),
+        requires=frozenset({Part.CILIUM}),
+    ),
+)
+
+
+GATES: tuple[Gate, ...] = (*BUILT_IN_GATES, *POD_GATES, *CILIUM_GATES)

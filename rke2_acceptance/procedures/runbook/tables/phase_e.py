@@ -1,0 +1,127 @@
+"""Phase E, Cilium install."""
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+
+_SECTION = "Validation gate E"
+_STOP_E = (
+    "any fail-closed probe rc != 0; cilium-ds pod not Running+Ready on each of the 3 CPs; "
+    "cilium-operator not Running+Ready"
+)
+_BASTION_GATES = ("E.0",)
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="E.0",
+        short_title="the bastion is provisioned",
+        phase=Phase.E,
+        title="the bastion is provisioned: checkout, tools, inventory and a current kubeconfig",
+        section="0 item 9, ops01 provisioning",
+        stop="ops01 is not provisioned: do not run cilium.yml; a kubeconfig transferred before "
+        "the restore is stale",
+        queries=("provisioning.setup", "provisioning.hosts_json_origin"),
+        reads="on {admin_host}: the type, owner, mode, size and age of hosts.json",
+    ),
+    Gate(
+        id="E.1",
+        short_title="kube-proxy ran before Cilium, no other CNI",
+        phase=Phase.E,
+        title="kube-proxy ran on each control plane before Cilium, and no other CNI is installed",
+        section="Phase E, ordering gates",
+        stop="a CNI is already deployed, kube-proxy is missing, or a probe failed: an error is "
+        "never absence",
+        queries=("daemonsets.all_daemonsets", "pods.via_api"),
+        depends_on=_BASTION_GATES,
+        attestable=True,
+        deviation=(
+            "once Cilium is installed, the earlier state can no longer be measured, so an "
+            "earlier PASS counts, as does F6-2R, which verified before its outage that there "
+            "was no CNI"
+        ),
+        requires=frozenset({Part.CILIUM}),
+    ),
+    Gate(
+        id="E.2",
+        short_title="cilium status: no error, no warning",
+        phase=Phase.E,
+        title=(
+            "`cilium status` reports no errors or warnings, Hubble enabled, and an agent on "
+            "each node"
+        ),
+        section=_SECTION,
+        stop=_STOP_E,
+        queries=("cilium_status.report", "nodes.via_api", "pods.via_api"),
+        depends_on=_BASTION_GATES,
+        deviation=(
+            "the status is polled as JSON until it is healthy, because the text output is "
+            "coloured and lacks the KVStore, Conntrack and ControllerStatus lines that the "
+            "runbook looks for"
+        ),
+        requires=frozenset({Part.CILIUM, Part.CILIUM_CLI, Part.HUBBLE}),
+    ),
+    Gate(
+        id="E.3",
+        short_title="one Cilium agent serves each control plane",
+        phase=Phase.E,
+        title="exactly one Cilium agent is Running and Ready on each control plane, and serves it",
+        section=_SECTION,
+        stop=_STOP_E,
+        reads="from the Kubernetes API: the pods of the Cilium agent and the taints of all nodes,"
+        " until the control planes are served",
+        depends_on=_BASTION_GATES,
+        requires=frozenset({Part.CILIUM}),
+    ),
+    Gate(
+        id="E.4",
+        phase=Phase.E,
+        title="the Cilium operator is Running and Ready",
+        section=_SECTION,
+        stop=_STOP_E,
+        reads="from the Kubernetes API: the pods of the Cilium operator, until they are Ready",
+        depends_on=_BASTION_GATES,
+        requires=frozenset({Part.CILIUM}),
+    ),
+    Gate(
+        id="E.5",
+        short_title="the node LAN lets Hubble and VXLAN through",
+        phase=Phase.E,
+        title=(
+            "the node LAN allows Cilium's traffic between all nodes: TCP 4244 and the VXLAN tunnel"
+        ),
+        section="Phase E, firewall prerequisites",
+        stop=_STOP_E,
+        queries=("cilium_lan.connectivity",),
+        depends_on=_BASTION_GATES,
+        deviation=(
+            "UDP 8472 never replies to a probe, so the gate relies on the agents' health probes "
+            "of each other's endpoints through the tunnel"
+        ),
+        requires=frozenset({Part.CILIUM, Part.HUBBLE}),
+    ),
+    Gate(
+        id="E.6",
+        short_title="Cilium manages every pod of the pod network",
+        phase=Phase.E,
+        title=(
+            "Cilium manages every pod on the pod network, each with a unique address in its "
+            "node's pod CIDR"
+        ),
+        section="Phase E, VALIDATION.md section 7",
+        stop=_STOP_E,
+        queries=("cilium_endpoints.pod_network",),
+        depends_on=_BASTION_GATES,
+        requires=frozenset({Part.CILIUM}),
+    ),
+    Gate(
+        id="E.7",
+        short_title="Cilium is installed as designed",
+        phase=Phase.E,
+        title="Cilium is installed as designed: pinned chart, VXLAN, kube-proxy kept, Hubble, pool",
+        section="Phase E",
+        stop=_STOP_E,
+        queries=("cilium_release.installation", "rollouts.cilium"),
+        depends_on=_BASTION_GATES,
+        requires=frozenset({Part.CILIUM, Part.HUBBLE}),
+    ),
+)

@@ -1,0 +1,362 @@
+"""Phase F, Ceph: the gateway's interface (F0), the route to the monitors (F1), and CSI (F2)."""
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+
+_F0_SECTION = "F0, tofu NIC change"
+_STOP_F0 = "plan shows any destroy; plan touches any other VM/resource; apply fails"
+
+F0_GATES: tuple[Gate, ...] = (
+    Gate(
+        id="F0.plan",
+        short_title="the tofu plan adds one NIC to the gateway, nothing else",
+        phase=Phase.F,
+        title="the saved plan gives the gateway exactly one more NIC, and changes nothing else",
+        section=_F0_SECTION,
+        stop=_STOP_F0,
+        queries=("tofu.saved_plan", "checkouts.tofu_plan_checkout"),
+        deviation=(
+            "adding a NIC to an existing VM is an in-place update, which the plan's summary "
+            "counts as `0 to add, 1 to change`, so the plan is saved (-out) and checked as JSON"
+        ),
+        requires=frozenset({Part.PROXMOX}),
+    ),
+    Gate(
+        id="F0.apply",
+        short_title="the gateway's tofu plan is reviewed and applied",
+        phase=Phase.F,
+        title="a person reviewed the plan, identified by its SHA-256, and applied it",
+        section=_F0_SECTION,
+        stop=_STOP_F0,
+        attested=True,
+        depends_on=("F0.plan",),
+        requires=frozenset({Part.PROXMOX}),
+    ),
+)
+
+_PRECONDITIONS_SECTION = "F1, preconditions"
+_GATEWAY_SECTION = "F1, gateway checks"
+_CONNECTIVITY_SECTION = "F1, CP-node connectivity"
+_STOP_F1 = (
+    "missing connected route, wrong next-hop, ping loss, TCP 3300/6789 closed, MTU probe failing"
+)
+_ALL_NODES_DEVIATION = "every node probes every monitor, whereas the runbook uses one control plane"
+_NETCAT_DEVIATION = (
+    f"{_ALL_NODES_DEVIATION}; bash's /dev/tcp is used if nc is missing or gives no usable result "
+    "(busybox)"
+)
+
+F1_GATES: tuple[Gate, ...] = (
+    Gate(
+        id="F1.a",
+        short_title="the gateway's Ceph address is allocated",
+        phase=Phase.F,
+        title="the gateway's address in the Ceph network is allocated, and no other host uses it",
+        section=f"{_PRECONDITIONS_SECTION} (a)",
+        stop=_STOP_F1,
+        queries=("claimants.ceph_interface", "ceph_routing.config"),
+        attested=True,
+        deviation=(
+            "a named person attests it; once the interface is up, the address is also probed "
+            "with the arping of iputils or busybox"
+        ),
+    ),
+    Gate(
+        id="F1.b",
+        short_title="Ceph's return route has an owner",
+        phase=Phase.F,
+        title="the Ceph side has a return route to the node LAN, and that route has an owner",
+        section=f"{_PRECONDITIONS_SECTION} (b)",
+        stop=_STOP_F1,
+        queries=("ceph_routing.config",),
+        attested=True,
+    ),
+    Gate(
+        id="F1.nat",
+        short_title="the gateway does NAT towards the WAN only",
+        phase=Phase.F,
+        title="every NAT rule on the gateway is limited to its WAN interface",
+        section=f"{_PRECONDITIONS_SECTION} (c)",
+        stop=_STOP_F1,
+        queries=("rulesets.on_gateway", "routes.on_gateway", "ceph_routing.config"),
+        deviation=(
+            "all tables are read at once as JSON, because a rule in another table could also "
+            "masquerade the nodes"
+        ),
+    ),
+    Gate(
+        id="F1.f",
+        short_title="no network overlaps Ceph's",
+        phase=Phase.F,
+        title=(
+            "no network overlaps the Ceph network, and every node routes to it through the gateway"
+        ),
+        section=f"{_PRECONDITIONS_SECTION} (f)",
+        stop=_STOP_F1,
+        queries=(
+            "routes.on_nodes",
+            "routes.on_gateway",
+            "routes.interfaces",
+            "ceph_routing.config",
+        ),
+    ),
+    Gate(
+        id="F1.c",
+        short_title="the gateway forwards to Ceph and back",
+        phase=Phase.F,
+        title="the gateway's firewall accepts traffic to the Ceph network and the return traffic",
+        section=f"{_PRECONDITIONS_SECTION} (c)",
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "rulesets.on_gateway", "routes.interfaces"),
+        depends_on=("F0.apply",),
+        deviation=(
+            "all tables are read at once as JSON, because `list chain` does not print the "
+            "contents of sets"
+        ),
+    ),
+    Gate(
+        id="F1.d",
+        short_title="the gateway's reverse-path filter drops nothing",
+        phase=Phase.F,
+        title="the gateway's reverse-path filter drops nothing while the nodes ping the monitors",
+        section=f"{_PRECONDITIONS_SECTION} (d)",
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "kernels.settings", "kernels.drops"),
+        depends_on=("F0.apply",),
+        deviation=(
+            "an interface's effective setting is the greater of its value and that of `all`, "
+            "not `default`; the drop counter is also compared"
+        ),
+    ),
+    Gate(
+        id="F1.e",
+        short_title="MTU 1500 to every Ceph monitor",
+        phase=Phase.F,
+        title=(
+            "1500-byte packets reach every monitor unfragmented, and larger ones are rejected "
+            "as too long"
+        ),
+        section=f"{_PRECONDITIONS_SECTION} (e)",
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "ping.mtu_probes"),
+        depends_on=("F0.apply",),
+        deviation=(
+            "every node probes every monitor, because a probe of the gateway's address would "
+            "not cross VLAN 2"
+        ),
+    ),
+    Gate(
+        id="F1.gw",
+        short_title="the gateway has its route into the Ceph network",
+        phase=Phase.F,
+        title="the gateway has a connected route into the Ceph network, from the allocated address",
+        section=_GATEWAY_SECTION,
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "routes.on_gateway", "routes.interfaces"),
+        depends_on=("F0.apply",),
+    ),
+    Gate(
+        id="F1.ping",
+        short_title="every Ceph monitor answers every ping",
+        phase=Phase.F,
+        title="every node pings every monitor without packet loss",
+        section=_CONNECTIVITY_SECTION,
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "ping.to_monitors"),
+        depends_on=("F0.apply",),
+        deviation=_ALL_NODES_DEVIATION,
+    ),
+    Gate(
+        id="F1.trace",
+        short_title="only the gateway lies between nodes and monitors",
+        phase=Phase.F,
+        title="the gateway is the only hop between every node and every monitor",
+        section=_CONNECTIVITY_SECTION,
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "routes.on_nodes", "routes.interfaces", "hops.to_monitors"),
+        depends_on=("F0.apply",),
+        deviation=(
+            f"{_ALL_NODES_DEVIATION}; hop 1 must be the next hop of the node's route and an "
+            "address of the gateway, because the runbook names 10.72.0.1 here and 10.72.0.2 "
+            "elsewhere; three probes are sent at a time, since a monitor may rate-limit its "
+            "replies; tracepath is used where traceroute gives no usable result"
+        ),
+    ),
+    Gate(
+        id="F1.3300",
+        short_title="port 3300 of every Ceph monitor is open",
+        phase=Phase.F,
+        title="every monitor's port 3300 (msgr2) accepts connections from every node",
+        section=_CONNECTIVITY_SECTION,
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "tcp_probe.msgr2"),
+        depends_on=("F0.apply",),
+        deviation=_NETCAT_DEVIATION,
+    ),
+    Gate(
+        id="F1.6789",
+        short_title="port 6789 of every Ceph monitor is open",
+        phase=Phase.F,
+        title="every monitor's port 6789 (msgr1) accepts connections from every node",
+        section=_CONNECTIVITY_SECTION,
+        stop=_STOP_F1,
+        queries=("ceph_routing.config", "tcp_probe.msgr1"),
+        depends_on=("F0.apply",),
+        deviation=_NETCAT_DEVIATION,
+    ),
+)
+
+_F2_SECTION = "Phase F, F2"
+_ENCRYPTION_GATES = ("F2.enc-i", "F2.enc-ii")
+_STOP_ENCRYPTION = (
+    "[encryption-gate] measured-protection checks failing: do not run the csi playbook"
+)
+_STOP_PVC_PENDING = (
+    "PVC Pending: describe it, check the provisioner's logs (placeholder clusterID or monitors, "
+    "wrong userKey, routing regression)"
+)
+_STOP_ACCEPTANCE = "an acceptance step (b) to (e) fails"
+_SANDBOX_DEVIATION = "the objects are created in a temporary namespace, which is deleted with them"
+
+F2_GATES: tuple[Gate, ...] = (
+    Gate(
+        id="F2.enc-i",
+        short_title="encryption is on before the Ceph Secret is created",
+        phase=Phase.F,
+        title=(
+            "every control plane reports that Secrets are encrypted before the Ceph Secret is "
+            "created"
+        ),
+        section=f"{_F2_SECTION}, STOP [encryption-gate], check (i)",
+        stop=_STOP_ENCRYPTION,
+        queries=("encryption.cluster_status",),
+        attestable=True,
+        depends_on=tuple(gate.id for gate in F1_GATES),
+        deviation=(
+            "stage `reencrypt_finished` is accepted like `start`, because it remains after a "
+            "completed rotation; the hash annotations are also counted, because `All hashes "
+            "match` ignores a server that has none"
+        ),
+    ),
+    Gate(
+        id="F2.pre",
+        short_title="CSI settings are filled in, the user is not admin",
+        phase=Phase.F,
+        title="no placeholder is left, the Ceph user is not admin, clusterID and pool are attested",
+        section=f"{_F2_SECTION}, human prerequisites",
+        stop="the playbook fails early on placeholders or a missing Secret, by design; never edit "
+        "tracked files at apply time",
+        queries=("ceph_settings.committed_config", "checkouts.infrastructure"),
+        depends_on=("F2.enc-i",),
+        attestable=True,
+    ),
+    Gate(
+        id="F2.enc-ii",
+        phase=Phase.F,
+        title="etcd stores the Ceph Secret encrypted",
+        section=f"{_F2_SECTION}, STOP [encryption-gate], check (ii)",
+        stop=_STOP_ENCRYPTION,
+        depends_on=("F2.enc-i",),
+        has_cleanup_stop=True,
+        deviation=(
+            "only the value's first bytes and its length leave the control plane; "
+            "server-client.crt is used, because the etcd container has neither client.crt nor "
+            "`env`; an attestation covers only the key rotation after a CLEANUP STOP, never the "
+            "encryption"
+        ),
+    ),
+    Gate(
+        id="F2.pods",
+        short_title="CSI provisioner and node plugins run",
+        phase=Phase.F,
+        title="the CSI provisioner runs, and one CSI node plugin on every worker",
+        section=f"{_F2_SECTION}, install",
+        stop=_STOP_PVC_PENDING,
+        queries=("rollouts.csi",),
+        reads="from the Kubernetes API: the pods of the CSI driver, until they are Ready",
+        depends_on=_ENCRYPTION_GATES,
+        deviation="`all Running` does not cover the containers, so all of them must also be ready",
+    ),
+    Gate(
+        id="F2.class",
+        short_title="the StorageClass provisions RBD images",
+        phase=Phase.F,
+        title="the StorageClass provisions RBD images in the pool, and allows volume expansion",
+        section=f"{_F2_SECTION}, install",
+        stop=_STOP_PVC_PENDING,
+        reads="from the Kubernetes API: the StorageClass that the inventory names",
+        depends_on=_ENCRYPTION_GATES,
+    ),
+    Gate(
+        id="F2.bound",
+        short_title="a PVC is Bound within a minute",
+        phase=Phase.F,
+        title="a PVC is Bound within a minute",
+        section=f"{_F2_SECTION}, PVC acceptance (a)",
+        stop=_STOP_PVC_PENDING,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.pods", "F2.class"),
+        verdict_reusable=False,
+        deviation=_SANDBOX_DEVIATION,
+    ),
+    Gate(
+        id="F2.b",
+        phase=Phase.F,
+        title="a pod mounts the volume and writes to it",
+        section=f"{_F2_SECTION}, PVC acceptance (b)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.bound"),
+        verdict_reusable=False,
+        deviation=f"{_SANDBOX_DEVIATION}; the written data is read back from a mounted RBD device",
+    ),
+    Gate(
+        id="F2.c",
+        short_title="a volume's data outlives its pod",
+        phase=Phase.F,
+        title="a new pod can read the data that the previous pod wrote",
+        section=f"{_F2_SECTION}, PVC acceptance (c)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.b"),
+        verdict_reusable=False,
+        deviation=_SANDBOX_DEVIATION,
+    ),
+    Gate(
+        id="F2.d",
+        short_title="a deleted PVC's RBD image is gone",
+        phase=Phase.F,
+        title=(
+            "after the PVC is deleted, its image is gone from the pool and from the pool's trash"
+        ),
+        section=f"{_F2_SECTION}, PVC acceptance (d)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.c"),
+        verdict_reusable=False,
+        deviation=(
+            f"{_SANDBOX_DEVIATION}; the image's name is noted before the deletion, because the "
+            "pool may hold images of other PVCs; the trash is listed with --all, because an "
+            "interrupted removal is not shown otherwise"
+        ),
+    ),
+    Gate(
+        id="F2.e",
+        short_title="the CSI driver's logs have no unresolved error",
+        phase=Phase.F,
+        title="every error that the CSI driver logged for this volume was followed by a success",
+        section=f"{_F2_SECTION}, PVC acceptance (e)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.d"),
+        deviation=(
+            "the logs of all containers of all pods are read, including those from before a "
+            "restart, because `kubectl logs deploy/…` shows only one pod's first container, and "
+            "the driver logs its errors in another"
+        ),
+    ),
+)
+
+
+GATES: tuple[Gate, ...] = (*F0_GATES, *F1_GATES, *F2_GATES)

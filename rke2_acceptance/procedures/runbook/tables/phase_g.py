@@ -1,0 +1,142 @@
+"""Phase G, Argo CD."""
+
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+
+_SECTION = "Phase G, Argo CD"
+_PORT_FORWARD_DEVIATION = (
+    "the query uses argocd's built-in port-forward instead of one that the operator keeps open; "
+    "its arguments contain no credential"
+)
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="G.1",
+        phase=Phase.G,
+        title="the seven pods of Argo CD are Running and Ready",
+        section=f"{_SECTION}, steps 7-12",
+        stop="pods not all Running: `kubectl -n argocd describe pod …`; re-apply the pinned "
+        "manifest in its split form only",
+        reads="from the Kubernetes API: the pods in Argo CD's namespace",
+        deviation=(
+            "the runbook's list omits notifications-controller, although its evidence (7/7) "
+            "counts it, so six Deployments and the controller's StatefulSet are checked by name"
+        ),
+    ),
+    Gate(
+        id="G.2",
+        phase=Phase.G,
+        title="the Argo CD client and server have the pinned version",
+        section=f"{_SECTION}, steps 7-12",
+        stop="expect v3.4.8 of client and server; install the pinned one, upgrade nothing here",
+        queries=("argocd_cli.version",),
+        deviation=(
+            "the tools append build metadata to the version, so only the part before the `+` is "
+            f"compared; {_PORT_FORWARD_DEVIATION}"
+        ),
+    ),
+    Gate(
+        id="G.3",
+        short_title="Secrets were encrypted before Argo CD's credential",
+        phase=Phase.G,
+        title=(
+            "Secrets are encrypted at rest on every control plane, verified before the "
+            "repository credential was created"
+        ),
+        section=f"{_SECTION}, encryption gate, step 1; 0. Preconditions, item 8, check (i)",
+        stop="check (i) fails: STOP before any credential material enters the cluster",
+        queries=("encryption.cluster_status",),
+        attestable=True,
+        deviation=(
+            "stage `reencrypt_finished` is accepted like `start`, because it remains after a "
+            "completed rotation; the hash annotations are also counted"
+        ),
+    ),
+    Gate(
+        id="G.4",
+        phase=Phase.G,
+        title="etcd stores the repository credential encrypted",
+        section=f"{_SECTION}, encryption gate, step 3; 0. Preconditions, item 8, check (ii)",
+        stop="plaintext: CLEANUP STOP: delete the Secret, unset ARGOCD_REPO_TOKEN, revoke the "
+        "token on GitHub; make no new one until the fault is found, fixed and measured again",
+        has_cleanup_stop=True,
+        deviation=(
+            "only the value's first bytes and its length leave the control plane; "
+            "server-client.crt is used, because the etcd container has neither client.crt nor "
+            "`env`; the Secret with the initial admin password is also checked while it exists; "
+            "an attestation covers only the token's revocation after a CLEANUP STOP, never the "
+            "encryption"
+        ),
+    ),
+    Gate(
+        id="G.5",
+        short_title="Argo CD reaches the repository",
+        phase=Phase.G,
+        title="Argo CD reaches the repository with the labelled Secret, after a hard refresh",
+        section=f"{_SECTION}, repository credential, step 17",
+        stop="argocd repo list not Successful: do not proceed to the root Application",
+        depends_on=("G.4",),
+        deviation=(
+            "`repo list` has no CONNECTION STATUS column and caches its result for an hour, so "
+            f"it is run with JSON output and --refresh hard; {_PORT_FORWARD_DEVIATION}"
+        ),
+    ),
+    Gate(
+        id="G.6",
+        short_title="the root Application is Synced and Healthy",
+        phase=Phase.G,
+        title="the root Application is Synced and Healthy, and is the one that was reviewed",
+        section=f"{_SECTION}, first app sync, steps 18-19",
+        stop="root app not Synced+Healthy after `argocd app wait`: look at its conditions",
+        queries=("argocd.application",),
+    ),
+    Gate(
+        id="G.7",
+        short_title="the root Application's sync succeeded",
+        phase=Phase.G,
+        title="the root Application's last sync Succeeded, at a known time and revision",
+        section=f"{_SECTION}, first app sync, steps 18-19",
+        stop="the sync did not succeed: read its message, correct Git, never the cluster",
+        queries=("argocd.application",),
+    ),
+    Gate(
+        id="G.8",
+        short_title="the root Application's namespace is Active",
+        phase=Phase.G,
+        title="the namespace that the sync creates is Active",
+        section=f"{_SECTION}, first app sync, steps 18-19",
+        stop="no namespace: the sync did not run with CreateNamespace=true",
+        reads="from the Kubernetes API: the namespace that the sync creates",
+    ),
+    Gate(
+        id="G.9",
+        short_title="Argo CD detects drift and heals it",
+        phase=Phase.G,
+        title="a manual change to an object that Git manages is detected as drift and healed",
+        section=f"{_SECTION}, drift check",
+        stop="drift is not seen or not healed: Git is not the desired state; correct it by a Git "
+        "revert",
+        drill=True,
+        impact="edits a ConfigMap that Argo CD manages",
+        needs_authorization=True,
+        deferrable=True,
+        depends_on=("G.4", "G.6", "G.7"),
+        deviation=(
+            "a partial self-heal writes no history entry, so the gate checks the object itself "
+            "and the newer automated operation that names it"
+        ),
+    ),
+    Gate(
+        id="G.10",
+        short_title="Argo CD's manifest is the pinned one",
+        phase=Phase.G,
+        title="the pinned manifest is the recorded one and splits into 1 and 58 documents",
+        section=f"{_SECTION}, install, steps 1-6",
+        stop="another manifest than the reviewed one: apply nothing from this checkout",
+        queries=("argocd_manifest.pinned", "checkouts.bastion_checkout"),
+        deviation=(
+            "the runbook's awk rule is applied to the manifest's marker lines, so that no file "
+            "is written to /tmp"
+        ),
+    ),
+)

@@ -1,0 +1,45 @@
+"""Phase W, worker lifecycle."""
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+
+_SECTION = "Phase W, worker lifecycle drill"
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="W-1",
+        short_title="drain of a worker",
+        phase=Phase.W,
+        title="a drained worker is emptied, its pods come back elsewhere, and it is uncordoned",
+        section=f"{_SECTION}, W-1 (former F6-4)",
+        stop=(
+            "drain hangs on un-evictable pods (investigate PodDisruptionBudgets), node not "
+            "Schedulable after uncordon; fix before phase F"
+        ),
+        drill=True,
+        impact="evicts the pods of a worker",
+        needs_authorization=True,
+        deviation=(
+            "the runbook's drain has no timeout and would retry a blocked eviction forever, so "
+            "it is run with --timeout"
+        ),
+        requires=frozenset({Part.AGENTS}),
+    ),
+    Gate(
+        id="W-2",
+        short_title="reboot of a worker",
+        phase=Phase.W,
+        title="a rebooted worker becomes and stays Ready, with its label and its Cilium agent",
+        section=f"{_SECTION}, W-2 (former F6-5)",
+        stop=(
+            "node not Ready after 10 min, label lost, or the Cilium agent on that node not "
+            "Running+Ready after reboot; fix before phase F"
+        ),
+        drill=True,
+        impact="reboots a worker",
+        needs_authorization=True,
+        depends_on=("W-1",),
+        requires=frozenset({Part.AGENTS}),
+    ),
+)

@@ -1,0 +1,1 @@
+"""What a run leaves behind: the apply log, and the reports and metrics that come from it."""

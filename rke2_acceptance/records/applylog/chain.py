@@ -1,0 +1,159 @@
+"""Reads the apply log without modifying it, and reports the lines at which its chain breaks."""
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.records.applylog.errors import LedgerError, RecordError, translate_os_errors
+from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
+from rke2_acceptance.records.applylog.record import EMPTY_HEAD, GENESIS_HASH, LogHead, LogLine
+
+LOG_FILE = "apply-log.jsonl"
+HEAD_FILE = "apply-log.head"
+MAX_LINE_BYTES = 64 << 20
+LINE_TOO_LONG_MESSAGE = f"it is longer than {MAX_LINE_BYTES >> 20} MiB"
+_MAX_PROBLEMS = 20
+_RECENT_HASH_COUNT = 8
+
+
+def _read_raw_lines(folder: Path, offset: int = 0) -> Iterator[bytes]:
+    """Yield the log's lines as bytes from an offset, stopping after one that is too long."""
+    with (
+        translate_os_errors("read", folder / LOG_FILE),
+        suppress(FileNotFoundError),
+        PrivateDirectory(folder).open_reader(LOG_FILE) as log,
+    ):
+        log.seek(offset)
+        while raw := log.readline(MAX_LINE_BYTES + 1):
+            yield raw
+            if len(raw) > MAX_LINE_BYTES:
+                return
+
+
+def read_log_lines(folder: Path) -> Iterator[LogLine]:
+    """Yield the complete lines of the log in a cluster's directory, or nothing if there is none."""
+    for number, raw in enumerate(_read_raw_lines(folder), start=1):
+        if len(raw) > MAX_LINE_BYTES:
+            raise build_broken_log_error(folder, f"line {number}: {LINE_TOO_LONG_MESSAGE}")
+        if not raw.endswith(b"\n"):
+            return
+        try:
+            yield LogLine.decode(raw[:-1])
+        except RecordError as error:
+            raise build_broken_log_error(folder, f"line {number}: {error}") from None
+
+
+def read_head(folder: Path) -> LogHead | None:
+    """Return the head that the head file names, or None if the file does not exist."""
+    try:
+        with PrivateDirectory(folder).open_reader(HEAD_FILE) as file:
+            return LogHead.decode(file.read(4096))
+    except FileNotFoundError:
+        return None
+    except RecordError as error:
+        raise LedgerError(f"{folder / HEAD_FILE} is damaged: {error}") from None
+
+
+def build_broken_log_error(folder: Path, reason: str) -> LedgerError:
+    """Return the error that refuses a log with a broken chain and says how to proceed."""
+    return LedgerError(
+        f"{folder / LOG_FILE} cannot be trusted: {reason}. "
+        f"Run `{COMMAND.log} verify --reports={folder.parent} --cluster={folder.name}`, "
+        "then move the directory aside as evidence. The next run starts a new log"
+    )
+
+
+class ChainProblem(NamedTuple):
+    """A sign of tampering or damage. `line` is the line's number in the file, starting at 1."""
+
+    line: int
+    text: str
+
+
+@dataclass(slots=True)
+class ChainVerifier:
+    """Verifies the hash chain incrementally, and collects the problems that it finds."""
+
+    anchored_seqs: Collection[int] = ()  # the numbers of the lines that have an anchor
+    hashes: dict[int, str] = field(default_factory=dict)  # of anchored and recent lines
+    line_count: int = 0
+    last: LogHead = EMPTY_HEAD
+    partial_line_bytes: int = 0  # after the last newline, left by a run killed while writing
+    problems: list[ChainProblem] = field(default_factory=list)
+    _size: int = 0
+    _last_offset: int = 0
+    _unreadable_count: int = 0  # lines since `last`
+
+    def read_new_lines(self, folder: Path, on_line: Callable[[LogLine], None]) -> None:
+        """Verify each line that has not been read yet, and pass it to `on_line`."""
+        for raw in _read_raw_lines(folder, self._size):
+            if len(raw) > MAX_LINE_BYTES:
+                self.add_problem(self.line_count + 1, LINE_TOO_LONG_MESSAGE)
+                return
+            self.partial_line_bytes = 0 if raw.endswith(b"\n") else len(raw)
+            if self.partial_line_bytes:
+                return
+            self._last_offset = self._size
+            self.line_count, self._size = self.line_count + 1, self._size + len(raw)
+            try:
+                line = LogLine.decode(raw[:-1])
+            except RecordError as error:
+                self.add_problem(self.line_count, str(error))
+                self._unreadable_count += 1
+            else:
+                self._verify_link(line)
+                on_line(line)
+
+    def matches_log(self, folder: Path) -> bool:
+        """Return whether the log has the line that was read last, at the same offset."""
+        raw = next(_read_raw_lines(folder, self._last_offset), b"")
+        with suppress(RecordError):
+            complete = raw.endswith(b"\n") and self._last_offset + len(raw) == self._size
+            return complete and LogLine.decode(raw[:-1]).head == self.last
+        return False
+
+    def _verify_link(self, line: LogLine) -> None:
+        """Add a problem unless the line follows the previous one by number and by hash."""
+        number, expected = self.line_count, self.last.seq + self._unreadable_count + 1
+        if line.seq != expected:
+            reason = "missing or moved" if line.seq > expected else "repeated, moved or inserted"
+            self.add_problem(
+                number,
+                f"its sequence number is {line.seq}, expected {expected}: lines are {reason}",
+            )
+        elif line.prev != self.last.hash and not self._unreadable_count:
+            message = f"it was changed: line {number} records a different hash for it"
+            self.add_problem(max(number - 1, 1), message)
+        self.hashes[line.seq], self.last, self._unreadable_count = line.hash, line.head, 0
+        if line.seq - _RECENT_HASH_COUNT not in self.anchored_seqs:
+            self.hashes.pop(line.seq - _RECENT_HASH_COUNT, None)
+
+    def add_problem(self, line: int, text: str) -> None:
+        """Record a problem, unless the maximum number has been reached."""
+        if len(self.problems) < _MAX_PROBLEMS:
+            self.problems.append(ChainProblem(line, text))
+
+    def verify_head(self, head: LogHead | None) -> list[str]:
+        """Add a problem if the head file does not match the chain, and return any notes.
+
+        A head file that is one line behind, as after a kill, is only worth a note.
+        """
+        last, (seq, digest) = self.last.seq, head or EMPTY_HEAD
+        if head is None and last > 1:
+            self.add_problem(last, "the head file, which should name this line, is missing")
+        elif seq > last:
+            self.add_problem(
+                last + 1, f"missing: the log was truncated here, the head file names line {seq}"
+            )
+        elif seq > last - _RECENT_HASH_COUNT and digest != (
+            self.hashes.get(seq) if seq else GENESIS_HASH
+        ):
+            self.add_problem(seq, "it is not the line that the head file records")
+        elif last > seq + 1:
+            self.add_problem(seq + 2, f"no run wrote it: the head file ends at line {seq}")
+        elif last > seq:
+            return [f"the head file is one line behind ({seq}): a run was killed while writing"]
+        return []

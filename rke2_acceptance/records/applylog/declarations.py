@@ -1,0 +1,108 @@
+"""Stores a user's declarations in a `run-start` line, so that reading a log needs no user code."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.model.declarations import Declarations
+from rke2_acceptance.procedures.model.extension import get_id_prefix
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
+
+if TYPE_CHECKING:
+    from rke2_acceptance.records.applylog.record import GateRecord
+
+DECLARED_FIELD: Final = "declared"
+DIGEST_FACT: Final = "code_digest"
+_WATCHED_FIELDS: Final = {
+    "hosts": "its hosts",
+    "after": "its prerequisites",
+    "drill": "whether it is a drill",
+    "attested": "whether it is attested",
+}
+
+
+@lru_cache(maxsize=16)
+def parse_declarations(text: str) -> Declarations | None:
+    """Return the declarations in the JSON of a log's field, or None if they are not valid."""
+    try:
+        declarations = msgspec.json.decode(text, type=Declarations)
+        gates.validate_declarations(declarations)
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        return None
+    return declarations
+
+
+def keep_removed_gates(
+    current: Declarations, logged: Declarations, today: str
+) -> tuple[Declarations, dict[str, str]]:
+    """Return the declarations with the removed gates, and by ID a note about each new removal.
+
+    A removed gate stays on record, so that `status` and the reports keep showing it. One whose
+    claim has moved to a new ID does not, because the new gate is due in its place.
+    """
+    current_ids = {gate.id.lower() for gate in current.gates}
+    logged_ids = {gate.id for gate in logged.gates}
+    new_ids = {gate.claim: gate.id for gate in current.gates if gate.id not in logged_ids}
+    removed = []
+    notes = {}
+    for gate in logged.gates:
+        if gate.id.lower() in current_ids:
+            continue
+        note = f"{gate.id} was removed from the runbook"
+        if new_id := new_ids.pop(gate.claim, None):
+            notes[gate.id] = f"{note}, and {new_id} has its claim now; its verdict is not kept"
+            continue
+        if not gate.removed_on:
+            notes[gate.id] = f"{note}, so this is no longer checked: {gate.claim}"
+        removed.append(replace(gate, after=(), removed_on=gate.removed_on or today))
+    missing = {get_id_prefix(gate.id) for gate in removed}
+    missing -= {phase.name.lower() for phase in current.phases}
+    phases = (replace(phase, after=()) for phase in logged.phases if phase.name.lower() in missing)
+    merged = replace(current, phases=(*current.phases, *phases), gates=(*current.gates, *removed))
+    return merged, notes
+
+
+def describe_changed_gates(current: Declarations, logged: Declarations) -> dict[str, str]:
+    """Return by ID a note for each gate that has changed in a way that could hide a failure."""
+    earlier = {gate.id: gate for gate in logged.gates if not gate.removed_on}
+    notes = {}
+    for gate in current.gates:
+        changes = [
+            label
+            for name, label in _WATCHED_FIELDS.items()
+            if getattr(gate, name) != getattr(earlier.get(gate.id, gate), name)
+        ]
+        if changes:
+            notes[gate.id] = f"the declaration of {gate.id} has changed: {', '.join(changes)}"
+    return notes
+
+
+def describe_changed_code(gate_id: str, failed_digest: object, passed_digest: object) -> str:
+    """Return a note if a gate has passed with other code than it failed with, or else nothing."""
+    if not (failed_digest and passed_digest) or failed_digest == passed_digest:
+        return ""
+    return (
+        f"the code of {gate_id} was changed between its FAIL and this PASS "
+        f"(digest {str(failed_digest)[:12]}, now {str(passed_digest)[:12]})"
+    )
+
+
+def has_other_code(gate: gates.Gate, record: GateRecord) -> bool:
+    """Return whether the code of a user's gate has been edited since the record was written."""
+    recorded = record.facts.get(DIGEST_FACT)
+    return bool(recorded and gate.code_digest) and recorded != gate.code_digest
+
+
+def has_other_claim(gate: gates.Gate, record: GateRecord) -> bool:
+    """Return whether a user's gate has changed its claim since, as when gates are renumbered."""
+    if not gate.is_declared:
+        return False
+    claims = {to_single_line(gate.title), to_single_line(record.title or "")}
+    # What is redacted depends on the secrets that a run knew.
+    return len(claims) > 1 and not any(REDACTED_MARKER in claim for claim in claims)

@@ -1,0 +1,72 @@
+"""What the examination of a failed subject has found, and its form in the log."""
+
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
+
+EXPLANATIONS: Final = "explanations"
+"""The key in the `facts` of a gate or a check that holds its explanations."""
+CAUSES: Final = "causes"
+"""The key in the `facts` of a gate that holds the faults that explain its findings."""
+_HEALTH_CODE: Final = re.compile(r"H\d+\.[\w-]+")
+
+
+class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Why a node or an object has failed, as far as that is known. It is no part of any verdict.
+
+    Attributes:
+        node: The node's name, or the object at the end of `chain`.
+        logged: The decisive lines of its logs, each after the name of its log.
+        examined: What else was observed, and what could not be examined.
+        suspect: The cause that these observations suggest, if they suggest one.
+        diagnose: The commands that show the evidence.
+        fix: The repair for the suspected cause.
+        is_conclusive: Whether a quoted line is a known cause or the reason for an exit, or a host
+            rule has found what keeps RKE2 from working.
+        findings: The ids of the health findings that it explains.
+        chain: The objects that were followed from the failure to its cause. It is empty if a
+            node's host was examined.
+        causes: The causes and ids that the findings about those objects have, the deepest first.
+        is_about_tenant: Whether the failed object is outside the platform's namespaces.
+        hosts: The nodes on which the failure occurs, and those at the other end of a connection.
+    """
+
+    node: str
+    logged: tuple[str, ...] = ()
+    examined: tuple[str, ...] = ()
+    suspect: str = ""
+    diagnose: tuple[str, ...] = ()
+    fix: tuple[str, ...] = ()
+    is_conclusive: bool = False
+    findings: tuple[str, ...] = ()
+    chain: tuple[str, ...] = ()
+    causes: tuple[str, ...] = ()
+    is_about_tenant: bool = False
+    hosts: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        # msgspec does not encode a subclass of `str`, such as `Fix`.
+        msgspec.structs.force_setattr(self, "fix", tuple(map(str, self.fix)))
+        msgspec.structs.force_setattr(self, "diagnose", tuple(map(str, self.diagnose)))
+
+
+def get_explanations(records: Iterable[GateRecord]) -> list[Explanation]:
+    """Return the explanations in these records, except those of an unknown form."""
+    explanations = []
+    for record in records:
+        for row in list_or_empty(record.facts.get(EXPLANATIONS)):
+            with suppress(msgspec.ValidationError):
+                explanations.append(msgspec.convert(row, Explanation))
+    return explanations
+
+
+def get_health_code(finding: Finding) -> str:
+    """Return the code of a health finding, or "". A roll has it at the start of its message."""
+    match = _HEALTH_CODE.match(finding.code or finding.observed)
+    return match[0] if match else ""

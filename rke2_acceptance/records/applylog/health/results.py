@@ -1,0 +1,126 @@
+"""The findings and measurements of a health check, and their form in the log."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
+
+import msgspec
+
+from rke2_acceptance.cluster.inventory.access import is_lack_of_access
+from rke2_acceptance.cluster.inventory.health_checks import find_check
+from rke2_acceptance.cluster.queries.context import VALUES, Measurement
+from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rke2_acceptance.records.applylog.record import GateRecord
+
+T = TypeVar("T")
+
+RESULTS: Final = "results"
+"""The key in a check's `facts` that holds its findings."""
+VERSIONS: Final = "rke2_versions"
+"""The key in a check's `facts` that holds the distinct versions of the kubelets."""
+LEFT_OUT: Final = "left_out"
+"""The key in a check's `facts` that gives the reason for each portion that it left out."""
+WHOLE_CHECK: Final = ""
+"""The portion that stands for a whole check or gate."""
+
+
+class _RequiredFields(TypedDict):
+    code: str
+    subject: str
+    message: str
+
+
+class _LoggedFields(_RequiredFields, total=False):
+    """The keys and types under which log format 1 stores a health check's finding."""
+
+    level: Level
+    urgency: Urgency
+    expected: str
+    details: tuple[str, ...]
+    diagnose: tuple[str, ...]
+    fix: tuple[str, ...]
+    cause: str
+    symptom_of: tuple[str, ...]
+    namespace: str
+    waivable_as: tuple[tuple[str, str], ...]
+    notify: bool
+    suspects: tuple[str, ...]
+    occurrences: int
+    since: str
+    waived: bool
+    excused_by: str
+
+
+_ATTRIBUTES: Final = {
+    **{key: key for key in _LoggedFields.__annotations__},
+    "subject": "where",
+    "message": "observed",
+}
+
+
+def serialize_finding(finding: Finding) -> dict[str, Any]:
+    """Return a health check's finding as the log stores it, without default values."""
+    fields = {
+        key: getattr(finding, name)
+        for key, name in _ATTRIBUTES.items()
+        if key in _RequiredFields.__annotations__
+        or getattr(finding, name) != getattr(Finding, name)
+    }
+    row: dict[str, Any] = json.loads(json.dumps(fields))
+    return row
+
+
+def get_findings(record: GateRecord) -> list[Finding]:
+    """Return the structured findings of a check's row. Rows of earlier releases have none."""
+    return parse_findings(record.facts)
+
+
+def parse_findings(facts: Mapping[str, Any]) -> list[Finding]:
+    """Return the findings that a check has recorded in its facts."""
+    return [
+        Finding("").copy_with(**{_ATTRIBUTES[key]: value for key, value in row.items()})
+        for row in _decode(facts.get(RESULTS), _LoggedFields)
+    ]
+
+
+def list_unchecked_portions(record: GateRecord) -> frozenset[str]:
+    """Return the portions that the cluster may well have, but that the run could not reach."""
+    reasons = dict_or_empty(record.facts.get(LEFT_OUT))
+    return frozenset(name for name, reason in reasons.items() if is_lack_of_access(str(reason)))
+
+
+def is_left_out(record: GateRecord) -> bool:
+    """Return whether a check has passed only because it left all its portions out.
+
+    The log has no verdict for that. A health check shows it by having no value, and a gate of a
+    roll by leaving out `WHOLE_CHECK`.
+    """
+    portions = dict_or_empty(record.facts.get(LEFT_OUT))
+    if not portions or record.verdict is not Verdict.PASS or get_findings(record):
+        return False
+    if check := find_check(record.gate):
+        return check.may_measure_nothing and not record.facts.get(VALUES)
+    return WHOLE_CHECK in portions
+
+
+def get_measurements(record: GateRecord) -> list[Measurement]:
+    """Return the measurements stored in the logged result of a health check."""
+    return _decode(record.facts.get(VALUES), Measurement)
+
+
+def _decode(rows: Any, kind: type[T]) -> list[T]:
+    """Convert the rows that have the expected form; a log may come from another release."""
+    decoded = []
+    for row in list_or_empty(rows):
+        try:
+            decoded.append(msgspec.convert(row, kind))
+        except msgspec.ValidationError:
+            continue
+    return decoded

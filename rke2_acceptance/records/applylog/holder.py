@@ -1,0 +1,96 @@
+"""Tells whether a log is the one in which the cluster's gates were last recorded.
+
+After a run of gates, the admin host gets an anchor that also names the cluster's identity and the
+operator. Whoever stored the last of them holds the log. These anchors have a file of their own,
+because health runs and rolls may use any number of logs.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.records.applylog.canonical_json import format_timestamp
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.record import LineKind, LogHead
+from rke2_acceptance.records.applylog.state.history import parse_gate_record
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.records.applylog.record import LogLine
+
+ADVICE_FIELD: Final = "get_log"
+"""The field of a deviation that says how to get the holder's log."""
+
+_MAX_OPERATOR_LENGTH: Final = 80
+_ANCHOR: Final = re.compile(
+    r"(\d{1,12}) ([0-9a-f]{64}) (\d{4}-\d\d-\d\d)T(\d\d:\d\d)\S* (\S+) (.*)"
+)
+
+
+class Holder(NamedTuple):
+    """The end of a log after a run of gates, and who ran them when."""
+
+    head: LogHead
+    time: str
+    operator: str
+
+
+def format_holder(head: LogHead, at: datetime, identity: str, operator: str) -> str:
+    """Return the line that makes this operator's log the current one."""
+    name = to_single_line(sanitize(operator, _MAX_OPERATOR_LENGTH))
+    return f"{head.seq} {head.hash} {format_timestamp(at)} {identity} {name}"
+
+
+def parse_holders(text: str, identity: str) -> list[Holder]:
+    """Return the holders of this cluster's log, oldest first. Other lines are skipped."""
+    return [
+        Holder(
+            LogHead(int(match[1]), match[2]),
+            f"{match[3]} {match[4]}Z",
+            sanitize(match[6], _MAX_OPERATOR_LENGTH),
+        )
+        for match in map(_ANCHOR.fullmatch, text.splitlines())
+        if match and match[5] == identity
+    ]
+
+
+def describe_difference(lines: Iterable[LogLine], holders: Sequence[Holder]) -> str | None:
+    """Return how these lines differ from the last holder's log, or None if they contain it."""
+    heads = {holder.head for holder in holders}
+    latest = holders[-1]
+    last_shared_seq = 0
+    last_verdict_seq = 0
+    for line in lines:
+        head = LogHead(line.seq, line.hash)
+        if head == latest.head:
+            return None
+        if head in heads:
+            last_shared_seq = line.seq
+        record = None if line.is_from_roll else parse_gate_record(line)
+        if record and record.verdict.supersedes_earlier:
+            last_verdict_seq = line.seq
+    if not last_shared_seq:
+        state = "this log has none of its recent runs"
+    elif last_verdict_seq <= last_shared_seq:
+        state = "this copy is behind it"
+    else:
+        state = f"this copy has forked from it after line {last_shared_seq}"
+    return f"{latest.operator} has this cluster's apply log (last used {latest.time}), and {state}"
+
+
+def find_logged_difference(lines: Sequence[LogLine]) -> tuple[str, str] | None:
+    """Return the difference that the last run of gates found and its advice, or else None."""
+    last_run = None
+    for line in reversed(lines):
+        if line.kind is LineKind.DEVIATION and ADVICE_FIELD in line.fields:
+            if last_run not in {None, line.run}:
+                return None
+            difference = to_single_line(str(line.fields.get("deviation")))
+            return difference, to_single_line(str(line.fields[ADVICE_FIELD]))
+        if line.kind is LineKind.GATE and not line.is_from_roll:
+            last_run = last_run or line.run
+    return None

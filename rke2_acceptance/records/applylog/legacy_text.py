@@ -1,0 +1,66 @@
+"""Finding codes for log lines that were written before findings had a code.
+
+This is the only module that interprets the text of a logged message. The patterns quote releases
+0.1 and 0.2, so they must not change when a message is reworded.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.records.applylog.canonical_json import JSON
+from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
+
+_OBSERVED_KEY: Final = "seen"
+_HINT_KEY: Final = "look"
+
+
+class _Rule(NamedTuple):
+    """A pattern that identifies a code in one field of a logged finding."""
+
+    code: str
+    key: str
+    pattern: str
+    verdict: Verdict | None = None  # None matches any verdict.
+
+
+_RULES: Final = (
+    _Rule(FindingCode.SKIPPED, _OBSERVED_KEY, "^skipped without"),
+    _Rule(FindingCode.NO_RESTORE, _OBSERVED_KEY, "^the log knows of no restore"),
+    _Rule(FindingCode.SIGN_OFF_REQUIRED, _OBSERVED_KEY, "^Needs your word"),
+    _Rule(FindingCode.ATTESTATION_REJECTED, _HINT_KEY, "--attest", Verdict.UNKNOWN),
+    _Rule(FindingCode.PREREQUISITE, _OBSERVED_KEY, "^waits", Verdict.BLOCKED),
+    _Rule(FindingCode.LOCKED, _HINT_KEY, "--release-lock|--clear-latch", Verdict.BLOCKED),
+    _Rule(FindingCode.NOT_AUTHORIZED, _OBSERVED_KEY, "--authorize=NAME", Verdict.UNAUTHORIZED),
+    _Rule(FindingCode.NOT_AUTHORIZED, _HINT_KEY, "--authorize=NAME", Verdict.UNAUTHORIZED),
+    _Rule(FindingCode.CHANGE_NOTHING, _HINT_KEY, "^change nothing"),
+)
+
+
+def get_finding_codes(record: GateRecord) -> list[str | None]:
+    """Return the code of each of a record's findings, in order, with None where there is none.
+
+    The list is never empty, because a record without findings has its summary as its only one.
+    A stored code always wins. The text is consulted only for a finding that has no code.
+    """
+    return [_get_code(entry, record.verdict) for entry in list_finding_entries(record)]
+
+
+def list_finding_entries(record: GateRecord) -> list[Mapping[str, JSON]]:
+    """Return a record's findings as the log stores them, or its summary as a single finding."""
+    stored = list_or_empty(record.found.get("findings"))
+    entries: list[Mapping[str, JSON]] = [entry for entry in stored if isinstance(entry, dict)]
+    observed, _, hint = record.summary.partition("; next: ")
+    return entries or [{_OBSERVED_KEY: observed, _HINT_KEY: hint.replace("\n", " ")}]
+
+
+def _get_code(entry: Mapping[str, JSON], verdict: Verdict) -> str | None:
+    """Return the entry's stored code, or else the code that its old wording implies."""
+    if stored_code := entry.get("code"):
+        return str(stored_code)
+    for rule in _RULES:
+        if rule.verdict in {None, verdict} and re.search(rule.pattern, str(entry.get(rule.key))):
+            return rule.code
+    return None

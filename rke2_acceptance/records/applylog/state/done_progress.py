@@ -1,0 +1,192 @@
+"""Decides how much of the Definition of Done a log shows to be met."""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.model import procedure
+from rke2_acceptance.procedures.model.procedure import TaskGraph
+from rke2_acceptance.records.applylog.describe import Attestation
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.record import GateRecord
+from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTE, StatusEvaluator
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.state.restores import LoggedRestore
+
+
+class CriterionState(StrEnum):
+    """The state of a row of the Definition of Done. Only MET is shown in green."""
+
+    MET = "met"
+    DEFERRED = "deferred"
+    UNMET = "unmet"
+    GAP = "explicit gap"
+    DOCUMENTED = "documented, not exercised"
+    LEFT_OUT = "left out"
+
+
+@dataclass(frozen=True, slots=True)
+class GateEvidence:
+    """One gate as evidence for a row. A per-node gate has one of these for each node."""
+
+    key: str
+    record: GateRecord | None = None  # its latest record
+    is_satisfied: bool = False  # It passed on this cluster, and nothing has invalidated that.
+    note: str | None = None  # why it does not count, or a caveat
+    later_proof: str | None = None  # the measurement that counts in place of its record
+
+    @property
+    def gate(self) -> str:
+        """Return the gate's id, without the node."""
+        return self.key.partition("[")[0]
+
+    @property
+    def has_failed(self) -> bool:
+        """Return whether the gate's latest verdict is FAIL or UNKNOWN."""
+        return self.record is not None and self.record.verdict in {Verdict.FAIL, Verdict.UNKNOWN}
+
+    @property
+    def shows_note(self) -> bool:
+        """Return whether the note says why this is no evidence, or weaker evidence."""
+        return bool(self.note) and (not self.is_satisfied or self.note == EDITED_NOTE)
+
+    @property
+    def date_text(self) -> str:
+        """Return when the gate ran, or when and by whom it was attested. It is empty if neither."""
+        if self.record is None:
+            return ""
+        attestation, adopted = Attestation.from_facts(self.record.facts), self.record.adopted
+        if attestation and (adopted or self.record.verdict is Verdict.ATTESTED):
+            details = "; ".join(
+                f"{key}: {adopted[key]}" for key in ("date", "result") if key in adopted
+            )
+            minute = re.sub(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d):\d\dZ", r"\1 \2Z", attestation.at)
+            return f"{minute} by {attestation.name}" + (
+                f" [{to_single_line(details)}]" if details else ""
+            )
+        return f"{self.record.started:%Y-%m-%d %H:%M}Z"
+
+    def __str__(self) -> str:
+        if self.record is None:
+            return f"{self.key} not run"
+        text = f"{self.key} {self.record.verdict} {self.date_text}"
+        return f"{text} ({self.note})" if self.shows_note else text
+
+
+@dataclass(frozen=True, slots=True)
+class CriterionResult:
+    """One row of the Definition of Done and its evidence."""
+
+    criterion: procedure.Criterion
+    state: CriterionState
+    evidence: tuple[GateEvidence, ...]
+    left_out_reason: str = ""
+    is_met_by_restore: bool = False
+
+    @property
+    def unsatisfied(self) -> tuple[GateEvidence, ...]:
+        """Return the gates that keep this criterion of the definition of done unmet."""
+        return tuple(proof for proof in self.evidence if not proof.is_satisfied)
+
+
+@dataclass(frozen=True, slots=True)
+class DoneProgress:
+    """The state of the Definition of Done. `unsatisfied` has the open gates and open undos."""
+
+    items: tuple[CriterionResult, ...]
+    unsatisfied: tuple[GateEvidence, ...]
+
+    @property
+    def complete(self) -> bool:
+        """Return whether every gate is satisfied. Rows that no gate can meet are ignored."""
+        return not self.unsatisfied and all(
+            item.state is not CriterionState.UNMET for item in self.items
+        )
+
+
+def compute_done_progress(log: LogState) -> DoneProgress:
+    """Return how much of the Definition of Done the log shows to be met."""
+    graph = log.build_graph()
+    evaluator = StatusEvaluator(log, graph)
+    by_gate: dict[str, list[GateEvidence]] = {}
+    for status in evaluator.list_statuses():
+        proof = GateEvidence(
+            status.key,
+            status.record,
+            status.counts_as_done,
+            status.note,
+            status.later_proof,
+        )
+        by_gate.setdefault(status.gate.id, []).append(proof)
+    # Removing a part from the inventory must not complete the Definition of Done.
+    for record in evaluator.list_left_out_failures():
+        note = f"left out since: {graph.left_out[record.gate]}"
+        by_gate.setdefault(record.gate, []).append(GateEvidence(record.key, record, note=note))
+    items = tuple(_evaluate_criterion(row, by_gate, graph) for row in graph.procedure.done_criteria)
+    if restore := log.restores.find_restored_snapshot():
+        items = tuple(_count_restore(item, restore) for item in items)
+    # These gates were evidence only for a row that the restore has met in their place.
+    replaced = {gate for item in items if item.is_met_by_restore for gate in item.criterion.gates}
+    replaced -= {proof.gate for item in items for proof in item.evidence}
+    unsatisfied = [
+        proof
+        for proofs in by_gate.values()
+        for proof in proofs
+        if not proof.is_satisfied and (proof.gate not in replaced or proof.has_failed)
+    ]
+    unsatisfied += [GateEvidence(record.key, record) for record in log.open_undos]
+    return DoneProgress(items, tuple(unsatisfied))
+
+
+def _count_restore(item: CriterionResult, restore: LoggedRestore) -> CriterionResult:
+    """Return the row as met if a gated restore proves it and no gate of it has failed since."""
+    has_failed_since = any(
+        proof.has_failed and proof.record and proof.record.started > restore.last_seen
+        for proof in item.evidence
+    )
+    if item.state is CriterionState.MET or has_failed_since or not item.criterion.is_met_by_restore:
+        return item
+    date = f"{restore.ended_at or restore.last_seen:%Y-%m-%d %H:%M}Z"
+    note = f"proved by the gated restore {to_single_line(restore.attempt.id)} on {date}"
+    criterion = replace(item.criterion, note=note)
+    return CriterionResult(criterion, CriterionState.MET, (), is_met_by_restore=True)
+
+
+def _evaluate_criterion(
+    criterion: procedure.Criterion,
+    by_gate: Mapping[str, Sequence[GateEvidence]],
+    graph: TaskGraph,
+) -> CriterionResult:
+    """Return whether the gate results meet one criterion of the definition of done."""
+    gates = [gate for gate in criterion.gates if gate in by_gate or gate not in graph.left_out]
+    has_left_out_failure = any(gate in graph.left_out for gate in gates)
+    if not has_left_out_failure and (reason := _explain_left_out(criterion, graph)):
+        return CriterionResult(criterion, CriterionState.LEFT_OUT, (), reason)
+    # A gate that this suite does not have keeps its row unmet.
+    proofs = tuple(proof for gate in gates for proof in by_gate.get(gate, [GateEvidence(gate)]))
+    if criterion.kind is not procedure.CriterionKind.GATES:
+        return CriterionResult(criterion, CriterionState[criterion.kind.name], proofs)
+    if not proofs or not all(proof.is_satisfied for proof in proofs):
+        return CriterionResult(criterion, CriterionState.UNMET, proofs)
+    if replaced := [proof for proof in proofs if proof.later_proof]:
+        note = f"{', '.join(proof.key for proof in replaced)}: {replaced[0].later_proof}"
+        criterion = replace(criterion, note="; ".join(filter(None, (criterion.note, note))))
+    is_deferred = any(
+        proof.record and proof.record.verdict is Verdict.DEFERRED and not proof.later_proof
+        for proof in proofs
+    )
+    return CriterionResult(
+        criterion, CriterionState.DEFERRED if is_deferred else CriterionState.MET, proofs
+    )
+
+
+def _explain_left_out(criterion: procedure.Criterion, graph: TaskGraph) -> str | None:
+    """Return why the criterion cannot be shown on this cluster, or None if it can."""
+    reasons = [graph.explain_missing_parts(criterion.requires)]
+    # The other gates of a row do not stand in for a drill that is refused.
+    reasons += map(graph.refusals.get, criterion.gates)
+    if all(gate in graph.left_out for gate in criterion.gates):
+        reasons += map(graph.left_out.get, criterion.gates)
+    return next(filter(None, reasons), None)

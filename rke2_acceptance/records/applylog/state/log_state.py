@@ -1,0 +1,421 @@
+"""Derives all state from a log in a single pass, keeping only the lines that still matter."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections import deque
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import takewhile
+from operator import attrgetter
+from typing import TYPE_CHECKING, Self
+
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.milestones import BEGIN
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.procedures.model.gate import GateScope
+from rke2_acceptance.procedures.model.procedure import ALL_PARTS, TaskGraph
+from rke2_acceptance.procedures.model.run_kinds import find_run_kind
+from rke2_acceptance.records.applylog.chain import ChainVerifier, build_broken_log_error, read_head
+from rke2_acceptance.records.applylog.declarations import (
+    DECLARED_FIELD,
+    DIGEST_FACT,
+    parse_declarations,
+)
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.health import compact
+from rke2_acceptance.records.applylog.health.compact import is_compact
+from rke2_acceptance.records.applylog.health.history import HealthHistory, update_open_results
+from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
+from rke2_acceptance.records.applylog.record import (
+    API_ONLY_FIELD,
+    GateRecord,
+    LineKind,
+    LogLine,
+    dict_or_empty,
+    parse_name_set,
+)
+from rke2_acceptance.records.applylog.restore import OPEN_RESTORE
+from rke2_acceptance.records.applylog.state import checkpoint, history
+from rke2_acceptance.records.applylog.state.drills import (
+    SUCCESS_OUTCOMES,
+    UNDO_SUFFIX,
+    UndoTracker,
+    parse_steps,
+)
+from rke2_acceptance.records.applylog.state.plain_drills import AlarmTracker
+from rke2_acceptance.records.applylog.state.restores import RestoreHistory
+from rke2_acceptance.records.applylog.state.rolls import RollHistory
+from rke2_acceptance.records.applylog.state.valid_records import ValidRecords
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+    from pathlib import Path
+
+    from rke2_acceptance.procedures.model.declarations import Declarations
+    from rke2_acceptance.procedures.model.rules import Rules
+    from rke2_acceptance.records.applylog.canonical_json import JSON
+
+MAX_RECENT_LINES = 4_000  # ten times as many as the whole runbook writes
+_RunLines = tuple[list[LogLine], list[LogLine]]  # a run's start and end, and its other lines
+
+
+@dataclass(slots=True)
+class LogExcerpt:
+    """The newest lines of a log and the older ones that still matter, without their evidence.
+
+    `ValidRecords` keeps the evidence of the current verdicts. The older lines that are kept are the
+    first line, every latch, each gate's last line for each verdict, the last restore, and the steps
+    of runs that were killed, had a failed step or cleaned up after another run. Of the scheduled
+    runs in which nothing changed, only the latest is kept.
+    """
+
+    max_recent_lines: int | None = MAX_RECENT_LINES  # None keeps every line.
+    current_run: str | None = None  # the run whose lines are all kept
+    pinned_run: str | None = None  # a run that is kept even if nothing changed in it
+    truncated: bool = False  # whether lines were left out
+    _recent: deque[LogLine] = field(default_factory=deque)
+    _unchanged: list[LogLine] = field(default_factory=list)
+    _unsettled_runs: dict[str, _RunLines] = field(default_factory=dict)
+    _retained: dict[object, _RunLines] = field(default_factory=dict)
+
+    def add_line(self, line: LogLine) -> None:
+        """Add the next line of the log, and archive the oldest ones if there are too many."""
+        fields = {sys.intern(key): value for key, value in line.fields.items() if key != "evidence"}
+        if line.kind is LineKind.CHECK:
+            fields.pop("facts", None)
+        self._recent.append(LogLine(line.seq, line.at, line.run, line.kind, "", line.hash, fields))
+        if is_compact(line) and line.run != self.pinned_run:
+            self._replace_unchanged_run(line.run)
+        # The checks that a compact line stands for are about to be set aside with it.
+        if line.kind is LineKind.CHECK:
+            return
+        while (
+            self.max_recent_lines
+            and len(self._recent) > self.max_recent_lines
+            and self._recent[0].run != self.current_run
+        ):
+            self.truncated = True
+            self._archive_line(self._recent.popleft())
+
+    @property
+    def lines(self) -> list[LogLine]:
+        """Return all retained lines, oldest first."""
+        parts = [*self._retained.values(), *self._unsettled_runs.values()]
+        older = {line.seq: line for ends, rest in parts for line in (*ends, *rest)}
+        lines = [*older.values(), *self._recent, *self._unchanged]
+        return sorted(lines, key=attrgetter("seq"))
+
+    def list_lines_after(self, seq: int) -> list[LogLine]:
+        """Return the recent lines that follow the line with this number, newest first."""
+        return list(takewhile(lambda line: line.seq > seq, reversed(self._recent)))
+
+    def _replace_unchanged_run(self, run: str) -> None:
+        """Make this the one unchanged run that stays, so that such runs displace no others."""
+        tail: list[LogLine] = []
+        while self._recent and not (
+            tail and (tail[-1].run, tail[-1].kind) == (run, LineKind.RUN_START)
+        ):
+            tail.append(self._recent.pop())
+        self._unchanged = [line for line in reversed(tail) if line.run == run]
+        self._recent.extend(line for line in reversed(tail) if line.run != run)
+        self._unsettled_runs.pop(run, None)
+
+    def _archive_line(self, line: LogLine) -> None:
+        """Retain a line that is no longer recent if it still matters, and otherwise drop it."""
+        (ends, steps), get_field = (
+            self._unsettled_runs.setdefault(line.run, ([], [])),
+            line.fields.get,
+        )
+        gate_id = str(get_field("gate")) if line.kind is LineKind.GATE else ""
+        needs_full_history = gate_id in gates.get_rules(gate_id).full_history_gates
+        if line.seq == 1 or line.kind is LineKind.LATCH or needs_full_history:
+            self._retained[line.seq] = ends, [line]
+        elif line.kind in {LineKind.GATE, LineKind.CHECK, LineKind.DEVIATION}:
+            self._retained[f"{get_field('gate')} {get_field('node')} {get_field('verdict')}"] = (
+                ends,
+                [line],
+            )
+        if line.kind is LineKind.STEP:
+            steps.append(line)
+            if "clocks" in line.fields:
+                self._retained["restore"] = ends, steps
+        elif line.kind in {LineKind.RUN_START, LineKind.RUN_END}:
+            ends.append(line)
+            if line.kind is LineKind.RUN_END and _ended_cleanly(steps):
+                del self._unsettled_runs[line.run]
+
+
+def _ended_cleanly(steps: list[LogLine]) -> bool:
+    """Return whether all of a run's steps succeeded and none was about another run."""
+    all_from_this_run = all(line.fields.get("of", line.run) == line.run for line in steps)
+    return all_from_this_run and all(
+        step.outcome in SUCCESS_OUTCOMES for step in parse_steps(steps)
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class LoggedCluster:
+    """The facts about a cluster that decide which gates apply to it.
+
+    Attributes:
+        part_names: Its parts, or None if the run did not log them, as earlier releases did not.
+        refusals: For each drill that is not safe on it, the reason.
+        api_servers: Its API servers, if only some of its servers are.
+        is_discovered: Whether the run discovered it instead of reading an inventory.
+        is_api_only: Whether the run had no SSH.
+        has_own_gates: Whether its inventory has the key `gates`.
+    """
+
+    part_names: frozenset[str] | None = None
+    refusals: Mapping[str, str] = field(default_factory=dict)
+    api_servers: tuple[str, ...] = ()
+    is_discovered: bool = False
+    is_api_only: bool = False
+    has_own_gates: bool = False
+
+    @classmethod
+    def from_fields(cls, fields: Mapping[str, JSON]) -> Self:
+        """Read the fields of a `run-start` line, and ignore those that are malformed."""
+        parts, refused = fields.get("parts"), dict_or_empty(fields.get("refused"))
+        return cls(
+            frozenset(parse_name_set(parts)) if isinstance(parts, list) else None,
+            {gate: to_single_line(str(reason)) for gate, reason in refused.items()},
+            tuple(sorted(parse_name_set(fields.get("api_servers")))),
+            fields.get("discovered") is True,
+            fields.get(API_ONLY_FIELD) is True,
+            fields.get("own_gates") is True,
+        )
+
+    @property
+    def parts(self) -> frozenset[Part]:
+        """Return its parts. Without any in the log, every gate applies, as it used to."""
+        if self.part_names is None:
+            return ALL_PARTS
+        return frozenset(part for part in Part if part.value in self.part_names)
+
+    @property
+    def has_vip(self) -> bool:
+        """Return whether its API endpoint is an address that moves between the servers."""
+        return not self.parts.isdisjoint({Part.KEEPALIVED, Part.KUBE_VIP})
+
+
+class LogState:
+    """The state that results from the lines read so far."""
+
+    def __init__(self, excerpt: LogExcerpt | None = None) -> None:
+        self.excerpt, self.undo_tracker, self.health = (
+            excerpt or LogExcerpt(),
+            UndoTracker(),
+            HealthHistory(),
+        )
+        self.alarms = AlarmTracker()
+        self.failed_digests: dict[str, JSON] = {}  # by key, the code that failed and has not passed
+        self.current = ValidRecords()  # what later gates may depend on
+        self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
+        self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
+        self.checks: dict[str, GateRecord] = {}
+        self.open_checks: dict[str, list[GateRecord]] = {}  # failures that no later run has cleared
+        self.rolls = RollHistory()
+        self.restores = RestoreHistory()
+        self.open_restore = ""  # the id of the gated restore that has not ended
+        self.written_inventory: Path | None = None  # what `init` wrote; only `status` sets it
+        self.reports_options: list[str] | None = None  # how `status` has found this log
+        self._cluster: LoggedCluster | None = None
+        self._declared = "{}"  # the latest declarations, as JSON so that a checkpoint can hold them
+
+    @classmethod
+    def from_lines(cls, lines: Iterable[LogLine]) -> Self:
+        """Return the state that results from these lines."""
+        log = cls()
+        for line in lines:
+            log.add_line(line)
+        return log
+
+    def add_line(self, line: LogLine) -> None:
+        """Update the state with the next line. A compact line counts as the lines it represents."""
+        if line.kind is LineKind.RUN_START and DECLARED_FIELD in line.fields:
+            declared = json.dumps(line.fields[DECLARED_FIELD])
+            if parse_declarations(declared) is not None:
+                self._declared = declared
+        gates.use_logged_declarations(self.declarations)
+        # A roll may be the first to learn from the servers that a restore has ended.
+        if line.is_from_roll and OPEN_RESTORE not in line.fields:
+            self._add_roll_line(line)
+            return
+        for check in compact.expand_compact_line(line, self.checks):
+            self._add_expanded_line(check)
+        self._add_expanded_line(compact.strip_compact_line(line))
+
+    def _add_roll_line(self, line: LogLine) -> None:
+        """Add a line of a roll's run, which changes no verdict of the runbook or of health."""
+        self.rolls.add_line(line)
+        self.excerpt.add_line(line)
+        # Any run may find that the cluster has recovered from a killed drill.
+        self.undo_tracker.add_line(line, None, self.current.identity)
+        if line.kind is LineKind.RUN_START:
+            self._update_cluster(LoggedCluster.from_fields(line.fields))
+
+    def _add_expanded_line(self, line: LogLine) -> None:
+        """Update the gate results, pending undos and health history from one log line."""
+        record = history.parse_gate_record(line)
+        if record and find_run_kind([record.gate]):
+            # The gates of a restore count only for the run that they are in.
+            record = None
+        if line.kind is LineKind.STEP:
+            self.rolls.add_events(line)
+            self.open_restore = str(line.fields.get(OPEN_RESTORE, self.open_restore))
+        self.restores.add_line(line)
+        self.current.add_line(line, record)
+        self.historical.add_line(line, record)
+        self.undo_tracker.add_line(line, record, self.current.identity)
+        self.alarms.add_line(line)
+        self.excerpt.add_line(line)
+        if record:
+            self.latest_records[record.key] = record
+            if record.verdict is Verdict.FAIL:
+                self.failed_digests[record.key] = record.facts.get(DIGEST_FACT)
+            elif record.verdict is Verdict.PASS:
+                self.failed_digests.pop(record.key, None)
+        elif check := history.parse_check_record(line):
+            if (kind := find_run_kind([check.key])) and not kind.needs_cluster:
+                # It says nothing about the cluster, and would stay open long after the first start.
+                return
+            self.checks[check.key] = check
+            self.open_checks[check.key] = update_open_results(
+                self.open_checks.get(check.key, []), check
+            )
+            self.health.add(check)
+        elif line.kind is LineKind.STEP and str(line.fields.get("step")).startswith(BEGIN):
+            self.health.drills += 1
+        elif line.kind is LineKind.RUN_START:
+            self._update_cluster(LoggedCluster.from_fields(line.fields))
+
+    def _update_cluster(self, cluster: LoggedCluster) -> None:
+        """Remember the run's cluster, but let no discovery override what an inventory said.
+
+        Discovery cannot know that a cluster was brought up with the runbook, and without SSH it
+        cannot see the parts that run on the hosts.
+        """
+        known = self._cluster
+        if known and cluster.is_api_only and not known.is_api_only:
+            return
+        if not cluster.is_discovered or known is None or known.is_discovered:
+            self._cluster = cluster
+
+    @property
+    def cluster(self) -> LoggedCluster:
+        """Return what the last run logged about the cluster."""
+        return self._cluster or LoggedCluster()
+
+    @property
+    def declarations(self) -> Declarations:
+        """Return the user's phases, gates and claims, as the last run of gates recorded them."""
+        declarations = parse_declarations(self._declared)
+        assert declarations is not None
+        return declarations
+
+    @property
+    def has_unknown_runbook(self) -> bool:
+        """Return whether the cluster has only a user's runbook, which no run has logged yet."""
+        has_only_own = self.cluster.has_own_gates and not self.rules.requires_built_in_gates
+        return has_only_own and not self.declarations.gates
+
+    @property
+    def has_only_rolls(self) -> bool:
+        """Return whether the log has rolls and no gate of the runbook, which is then not due."""
+        return bool(self.rolls.runs) and not self.latest_records
+
+    @property
+    def lines(self) -> list[LogLine]:
+        """Return the lines that are kept in memory, oldest first."""
+        return self.excerpt.lines
+
+    @property
+    def rules(self) -> Rules:
+        """Return the rules of the cluster's procedure."""
+        return gates.select_procedure(self.cluster.parts).rules
+
+    def build_graph(self) -> TaskGraph:
+        """Return the cluster's tasks, according to what the last run logged about it."""
+        # Another cluster's log may have been read since this one.
+        gates.use_logged_declarations(self.declarations)
+        nodes = history.get_nodes_by_role(self.lines, self.latest_records)
+        if self.cluster.api_servers:
+            nodes[GateScope.API_SERVER.value] = list(self.cluster.api_servers)
+        parts = self.cluster.parts
+        return gates.select_procedure(parts).expand(nodes, parts, self.cluster.refusals)
+
+    @property
+    def open_undos(self) -> tuple[GateRecord, ...]:
+        """Return the records of all open undos, worst first."""
+        tracker = self.undo_tracker
+        # The record of a failed undo says more than the alarm of the same drill.
+        failed = {undo.gate for undo in tracker.failed}
+        alarms = tuple(undo for undo in self.alarms.undos if undo.gate not in failed)
+        return tracker.frozen + tracker.failed + alarms + tracker.unconfirmed
+
+    @property
+    def open_undos_of_users(self) -> tuple[GateRecord, ...]:
+        """Return the open undos of users' drills, including those that an older release logged."""
+        return tuple(
+            undo
+            for undo in self.open_undos
+            if not gates.is_built_in(undo.gate.removesuffix(UNDO_SUFFIX))
+        )
+
+
+class LogReader:
+    """Follows a log as it grows: each line is read and checked once."""
+
+    def __init__(self, folder: Path, run: str) -> None:
+        self.folder, self.run = folder, run
+        self._progress: tuple[ChainVerifier, LogState] | None = None
+        self.resumed_at = 0  # the last line that the checkpoint covered, if it was used
+
+    def resume(self) -> bool:
+        """Continue from the checkpoint, and return whether there is a valid one."""
+        match checkpoint.load_checkpoint(self.folder):
+            case (chain, LogState() as log):
+                log.excerpt.current_run = self.run
+                gates.use_logged_declarations(log.declarations)
+                self._progress, self.resumed_at = (chain, log), chain.last.seq
+        return bool(self.resumed_at)
+
+    def save_checkpoint(self) -> None:
+        """Let later health runs and `status` start from the present end of the log."""
+        with suppress(LedgerError):
+            self.read()
+            assert self._progress is not None
+            checkpoint.save_checkpoint(self.folder, *self._progress)
+
+    def read_from_checkpoint(self) -> LogState | None:
+        """Return the log's state using the checkpoint, or None if a full verification is needed."""
+        with suppress(LedgerError, OSError):
+            if self.resume():
+                log = self.read()
+                assert self._progress is not None
+                self._progress[0].verify_head(read_head(self.folder))
+                return None if self._progress[0].problems else log
+        return None
+
+    def read(self) -> LogState:
+        """Read any new lines and return the log's current state.
+
+        Raises:
+            LedgerError: The log cannot be read, or its chain is broken.
+        """
+        chain, log = self._progress or (ChainVerifier(), LogState(LogExcerpt(current_run=self.run)))
+        # If a signal interrupts the reading, the half-updated state must not be reused.
+        self._progress = None
+        chain.read_new_lines(self.folder, log.add_line)
+        if chain.problems:
+            if self.run:
+                # Health runs must not go on trusting a part of the log that is known to be broken.
+                PrivateDirectory(self.folder).remove(checkpoint.CHECKPOINT_FILE)
+            raise build_broken_log_error(self.folder, "line {}: {}".format(*chain.problems[0]))
+        self._progress = chain, log
+        return log

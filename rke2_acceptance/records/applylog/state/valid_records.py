@@ -1,0 +1,246 @@
+"""Tracks which record of each gate is still valid.
+
+A cluster's identity is a SHA-256 over the server CA and the UID of the namespace kube-system. A
+gate's line has the identity of the cluster it ran on, or null if there was no cluster yet or it
+could not be identified. The first `identity` line binds the log, including earlier records with
+null, to that cluster.
+
+A gate that is not `Gate.about_cluster` needs no identity. It is valid with null, after a restore,
+and while the cluster cannot be identified, so that the next gates can still run to diagnose it.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.milestones import LOCKING
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.canonical_json import JSON
+from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
+from rke2_acceptance.records.applylog.record import (
+    GateRecord,
+    LineKind,
+    LogLine,
+    dict_or_empty,
+    parse_name_set,
+)
+from rke2_acceptance.records.applylog.restore import RESTORE_ID
+
+
+class ValidRecords:
+    """The identity that the log is bound to, and the records that are valid for it.
+
+    With `across_restores`, a restore drill invalidates nothing, so the records show everything that
+    has been demonstrated on this cluster.
+    """
+
+    def __init__(self, *, across_restores: bool = False) -> None:
+        self.across_restores = across_restores
+        self.identity: str | None = None
+        self.records: dict[str, GateRecord] = {}  # the valid records, by key
+        self.invalidated: dict[str, GateRecord] = {}  # once valid, and not run again since
+        self.last_identified_seq = 0  # the last line that has the bound identity
+        self.unidentified_line: LogLine | None = None  # the last identity line, if it was empty
+        self.plan_digests: dict[str, str] = {}  # by gate, the SHA-256 of the plan that it is about
+        # By a gate's id, and by its key for each host, the line of its latest change.
+        self.change_seqs: dict[str, int] = {}
+        self._reset_cluster_state()
+
+    def _reset_cluster_state(self) -> None:
+        """Clear what the log has shown about the cluster's nodes, etcd and restores."""
+        self.applied_servers: set[str] = set()  # every server that a record reported as applied
+        self.join_seqs: dict[str, int] = {}  # by node, the first line where a per-node gate passed
+        self.has_workers = False  # whether workers were registered at the last check
+        self.restore_line: LogLine | None = None  # the reset of the last restore
+        self.manual_restore_line: LogLine | None = None  # where the last manual one was detected
+        # By drill and run, the first step of each attempt that has no verdict.
+        self._open_attempts: dict[str, dict[str | None, LogLine]] = {}
+        self._members: Mapping[str, JSON] = {}
+        self._revisions: Mapping[str, JSON] = {}
+
+    def get_records(self, identity: str | None) -> dict[str, GateRecord]:
+        """Return the valid records by key, for the cluster that currently has this identity.
+
+        Pass None if the cluster cannot be identified.
+        """
+        if self.identity in {None, identity}:
+            return self.records
+        if identity:
+            return {}
+        return {
+            key: record for key, record in self.records.items() if _is_cluster_independent(record)
+        }
+
+    def find_unfinished_attempt(self, gate_id: str) -> LogLine | None:
+        """Return where the drill was started after its latest verdict without getting a new one."""
+        return next(reversed(self._open_attempts.get(gate_id, {}).values()), None)
+
+    def add_line(self, line: LogLine, record: GateRecord | None) -> None:
+        """Update the state with the next line and its gate record, if it has one."""
+        if line.kind is LineKind.IDENTITY:
+            self._update_identity(line)
+        elif line.kind is LineKind.STEP and line.fields.get("stales") is True:
+            # This is a restore's reset, after which the cluster is rebuilt.
+            self.restore_line, self._members, self._revisions = line, {}, {}
+            if not self.across_restores:
+                self._invalidate_records(_survives_restore_drill)
+        elif line.kind is LineKind.STEP and RESTORE_ID in line.fields:
+            self.manual_restore_line = line
+            self._members = {}
+            self._revisions = {}
+            self._invalidate_records(_survives_gated_restore)
+        elif line.kind is LineKind.STEP and line.fields.get("step") == LOCKING:
+            attempts = self._open_attempts.setdefault(str(line.fields.get("gate")), {})
+            attempts.setdefault(line.run, line)
+        elif line.kind is LineKind.STEP and line.fields.get("state") == "sending":
+            gate_id = str(line.fields.get("gate"))
+            self.change_seqs[gate_id] = line.seq
+            self.change_seqs[f"{gate_id}[{line.fields.get('host')}]"] = line.seq
+        elif line.kind is LineKind.LATCH and line.fields.get("voids") is True:
+            # The gate has just found a problem. If the run is killed, its verdict is never logged.
+            gate, identity = line.fields.get("gate"), line.fields.get("identity")
+            if isinstance(gate, str) and gate in self.records and identity in (None, self.identity):
+                self.invalidated[gate] = self.records.pop(gate)
+        elif record:
+            self._add_record(record)
+        if self.identity and line.fields.get("identity") == self.identity:
+            self.last_identified_seq = line.seq
+
+    def _update_identity(self, line: LogLine) -> None:
+        """Bind the log to the line's identity, and invalidate the records of a replaced cluster."""
+        identity = get_line_identity(line)
+        self.unidentified_line = line if self.identity and not identity else None
+        if not identity:
+            return
+        is_restore = gates.is_restore(str(line.fields.get("drill")))
+        if self.identity not in {None, identity} and not is_restore:
+            # This is permanent, because a machine that was rolled back is not the one that was
+            # checked. Checks made since the old cluster was last seen were meant for the new one.
+            self._invalidate_records(
+                lambda record: (
+                    _is_cluster_independent(record) and (record.seq or 0) > self.last_identified_seq
+                )
+            )
+            self._reset_cluster_state()
+        self.identity = identity
+        self.has_workers = bool(line.fields.get("workers", self.has_workers))
+        self._detect_manual_restore(line)
+
+    def _detect_manual_restore(self, line: LogLine) -> None:
+        """Invalidate the records if the identity line shows that etcd was restored by hand.
+
+        Such a restore keeps the identity, but renames every member or lowers every revision. The
+        procedure may keep the records of gates that can never run again.
+        """
+        members, revisions = (
+            dict_or_empty(line.fields.get(key)) for key in ("members", "revisions")
+        )
+        renamed = [members.get(node, name) != name for node, name in self._members.items()]
+        lower = [
+            _has_decreased(revisions.get(node), previous)
+            for node, previous in self._revisions.items()
+        ]
+        if (renamed and all(renamed)) or (lower and all(lower)):
+            self.manual_restore_line, self._members = line, {}
+            self._invalidate_records(self._survives_manual_restore)
+        # Each member's first name is kept, because a restore renames the members one at a time.
+        self._members = {**members, **self._members}
+        self._revisions = revisions or self._revisions
+
+    def _survives_manual_restore(self, record: GateRecord) -> bool:
+        """Return whether the record stays valid after etcd was restored by hand."""
+        gate, rules = gates.find_gate(record.gate), gates.get_rules(record.gate)
+        return gate is not None and (
+            not gate.about_cluster
+            or _is_adopted_as_not_done(record)
+            or rules.survives_manual_restore(gate, has_workers=self.has_workers)
+        )
+
+    def _invalidate_records(self, should_keep: Callable[[GateRecord], bool]) -> None:
+        """Mark every gate result that `should_keep` rejects as no longer valid."""
+        retained = {key: record for key, record in self.records.items() if should_keep(record)}
+        self.invalidated |= {
+            key: record for key, record in self.records.items() if key not in retained
+        }
+        self.records = retained
+
+    def _add_record(self, record: GateRecord) -> None:
+        """Store a gate result as the current one, unless it does not count for this cluster."""
+        self._open_attempts.get(record.gate, {}).pop(record.run, None)
+        if not record.verdict.supersedes_earlier or record.identity not in {None, self.identity}:
+            return
+        # A record from an unidentified cluster may fail a gate, but may not satisfy one.
+        unidentified = (
+            record.identity is None and self.identity and not _is_cluster_independent(record)
+        )
+        if unidentified and record.verdict.satisfies_dependents:
+            return
+        if _is_retroactive_attestation(record) and was_measured(self.records.get(record.key)):
+            return
+        self._open_attempts.pop(record.gate, None)
+        self.invalidated.pop(record.key, None)
+        self.records[record.key] = record
+        self.applied_servers |= parse_name_set(record.facts.get("applied"))
+        rules = gates.get_rules(record.gate)
+        # A user's gate may run on a machine that has not joined.
+        if record.node and record.verdict is Verdict.PASS and gates.is_built_in(record.gate):
+            self.join_seqs.setdefault(record.node, record.seq or 0)
+            self.has_workers |= record.gate == rules.worker_join_gate
+        if record.gate in rules.attested_plans.values():
+            if match := re.search("[0-9a-f]{64}", str(record.facts)):
+                self.plan_digests[record.gate] = match[0]
+        elif plan_gate := rules.attested_plans.get(record.gate):
+            self.plan_digests[record.gate] = self.plan_digests.get(plan_gate, "")
+
+
+def get_line_identity(line: LogLine) -> str | None:
+    """Return the cluster identity in an `identity` line, or None for any other line."""
+    identity = line.fields.get("identity")
+    return identity if line.kind is LineKind.IDENTITY and isinstance(identity, str) else None
+
+
+def _is_cluster_independent(record: GateRecord) -> bool:
+    """Return whether the result is for a gate that does not examine the cluster itself."""
+    return not gates.is_about_cluster(record.gate)
+
+
+def _survives_restore_drill(record: GateRecord) -> bool:
+    """Return whether the record stays valid, as those of the drills before the restore do."""
+    gate = gates.find_gate(record.gate)
+    if gate and gate.drill:
+        return gates.get_rules(gate.id).stays_done_after_restore(gate)
+    return _is_cluster_independent(record)
+
+
+def _survives_gated_restore(record: GateRecord) -> bool:
+    """Return whether the record stays valid after a restore with `rke2-acceptance restore`."""
+    gate = gates.find_gate(record.gate)
+    return gate is not None and (
+        _is_adopted_as_not_done(record) or gates.get_rules(gate.id).survives_gated_restore(gate)
+    )
+
+
+def _is_adopted_as_not_done(record: GateRecord) -> bool:
+    """Return whether the record says that a gate was never done, which no restore changes."""
+    return bool(record.adopted) and record.verdict is Verdict.DEFERRED
+
+
+def _is_retroactive_attestation(record: GateRecord) -> bool:
+    """Return whether the record attests to something that was done before the log existed."""
+    if (gate := gates.find_gate(record.gate)) is None:
+        return False
+    is_attested = record.verdict is Verdict.ATTESTED and gate.attestable_retroactively
+    return is_attested or (bool(record.adopted) and gate.adoptable)
+
+
+def was_measured(record: GateRecord | None) -> bool:
+    """Return whether the gate actually ran. Release 0.1 logged some that did not as UNKNOWN."""
+    if record is None or record.verdict not in {Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN}:
+        return False
+    return get_finding_codes(record)[0] not in {FindingCode.SKIPPED, FindingCode.NO_RESTORE}
+
+
+def _has_decreased(current: JSON, previous: JSON) -> bool:
+    """Return whether both values are integers and the current one is smaller."""
+    return isinstance(current, int) and isinstance(previous, int) and current < previous

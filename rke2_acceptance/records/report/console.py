@@ -1,0 +1,474 @@
+"""Formats the log for a terminal. Control characters in text from hosts are escaped."""
+
+from __future__ import annotations
+
+import textwrap
+from collections import Counter
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import (
+    format_age,
+    format_count,
+    format_duration,
+    format_first_names,
+    get_terminal_width,
+)
+from rke2_acceptance.procedures.gates import list_steps
+from rke2_acceptance.procedures.model.procedure import CriterionKind
+from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.records.applylog.describe import (
+    format_evidence_lines,
+    format_fact,
+    format_log_line,
+    format_utc,
+    get_phase_name,
+)
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.holder import find_logged_difference
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state.done_progress import CriterionState
+from rke2_acceptance.records.applylog.state.gate_status import (
+    GateStatus,
+    StatusEvaluator,
+    list_gate_statuses,
+    waits_for_restore,
+)
+from rke2_acceptance.records.applylog.state.history import parse_gate_record
+from rke2_acceptance.records.applylog.state.log_state import LoggedCluster
+from rke2_acceptance.records.report import layout, run_summary
+from rke2_acceptance.records.report.advice import (
+    get_advice,
+    get_drill_advice,
+    get_last_target_options,
+    make_command_formatter,
+)
+from rke2_acceptance.records.report.cards import FAILING_VERDICTS
+from rke2_acceptance.records.report.drill_advice import describe_leftover, list_due_undos
+from rke2_acceptance.records.report.due_gates import list_due_gates
+from rke2_acceptance.records.report.impact import describe_impact
+from rke2_acceptance.records.report.left_out import (
+    format_left_out_lines,
+    list_left_out_warnings,
+)
+from rke2_acceptance.records.report.restore_summary import format_status_line
+from rke2_acceptance.records.report.rolls import format_roll_lines
+from rke2_acceptance.records.report.run_summary import split_checks_by_cluster
+
+if TYPE_CHECKING:
+    from collections.abc import Container, Iterator, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
+    from rke2_acceptance.procedures.rolls.state import Roll
+    from rke2_acceptance.records.applylog.anchors import Verification
+    from rke2_acceptance.records.applylog.record import GateRecord, LogLine
+    from rke2_acceptance.records.applylog.state.done_progress import DoneProgress, GateEvidence
+    from rke2_acceptance.records.applylog.state.history import LoggedRun
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+    from rke2_acceptance.records.applylog.state.rolls import LoggedRoll
+
+_RUN_HEADER_FIELDS: Final = ("cluster", "mode", "operator", "command", "commit", "inventory")
+_NO_BREAK_SPACE: Final = "\u00a0"
+_STATE_LABELS: Final = {
+    CriterionState.UNMET: "UNMET",
+    CriterionState.GAP: "gap",
+    CriterionState.DOCUMENTED: "documented",
+}
+_UNMEETABLE_LABELS: Final[dict[CriterionKind, str]] = {
+    kind: kind.value for kind in CriterionKind if kind is not CriterionKind.GATES
+}
+_MISSING_END_REASON: Final = "it was killed, or the disk was full"
+_MIN_ROWS_FOR_FOOTNOTE: Final = 3
+"""A note that this many rows share is printed once, as a footnote below the table."""
+
+
+def format_status_lines(
+    log: LogState,
+    now: datetime,
+    *,
+    disk_full: bool = False,
+    show_all: bool = False,
+    live_runs: Container[str] = (),
+    heading: Sequence[str] = (),
+) -> Iterator[str]:
+    """Yield what is open, what is due, and one next step.
+
+    Args:
+        log: The log as it is now.
+        now: The time from which ages are counted.
+        disk_full: Whether the disk under the log is full.
+        show_all: Whether to give every gate a row.
+        live_runs: The ids of the runs that are alive.
+        heading: The lines that name the cluster. Only open problems come before them.
+    """
+    statuses = list_gate_statuses(log)
+    if log.open_restore and not show_all:
+        # Earlier results are about the data that is being replaced, and their repairs are unsafe.
+        yield "a restore is open, as far as this log knows"
+        yield from heading
+        yield from _format_runbook_advice(log, statuses, disk_full=disk_full)
+        return
+    cards = run_summary.build_status_cards(log, statuses)
+    for card in cards:
+        # The runbook has one next step, at the end. A check is not part of it and keeps its own.
+        if card.records[0].key not in log.checks and not card.records[0].roll_id:
+            card.follow_up = {}
+    yield from layout.format_cards(cards, show_all=show_all, max_cards=1, max_lines=18)
+    if disk_full:
+        yield "the apply log's disk is full: nothing can be recorded"
+    yield from _describe_runs(log, live_runs)
+    yield from heading
+    if difference := find_logged_difference(log.lines):
+        yield from layout.wrap_text("warning: ", difference[0])
+    yield from _describe_replaced_checks(log)
+    yield from _describe_ended_restore(log)
+    rolls = log.rolls.list_opened()[-1:]
+    has_open_roll = log.rolls.find_open() is not None
+    if not log.has_only_rolls:
+        # No gate of the runbook can run on a cluster that has no inventory.
+        if show_all or not (log.cluster.is_discovered or log.has_unknown_runbook):
+            yield from _format_runbook_progress(log, statuses, now, show_all=show_all)
+        # While a roll is open, the next step is the roll's, unless a drill needs attention.
+        if not has_open_roll or get_drill_advice(log):
+            yield from _format_runbook_advice(log, statuses, disk_full=disk_full)
+    for logged, roll in rolls:
+        if show_all:
+            yield from _format_roll_table(logged, roll)
+        if has_open_roll:
+            yield f"as far as this log knows; `{roll.kind.command} status` asks the cluster"
+        yield from format_roll_lines(roll, now, get_last_target_options(log))
+    if log.has_only_rolls and not rolls:
+        yield "no upgrade or maintenance has been opened, as far as this log knows"
+
+
+def _describe_ended_restore(log: LogState) -> Iterator[str]:
+    """Yield one line about the latest restore, if it has ended."""
+    restore = log.restores.latest
+    if restore and restore.state != "open":
+        yield to_single_line(format_status_line(restore))
+
+
+def _format_roll_table(logged: LoggedRoll, roll: Roll) -> Iterator[str]:
+    """Yield a row for each gate of a roll, for `status --all`."""
+    keys = logged.list_gate_keys(roll)
+    width = max(map(len, keys), default=0)
+    for key in keys:
+        record = logged.records.get(key)
+        verdict, summary = (
+            ("left out", logged.left_out[key]) if key in logged.left_out else ("-", "")
+        )
+        if record:
+            verdict, summary = record.verdict.value, record.summary
+        yield f"{key:<{width}}  {verdict:<12}  {to_single_line(summary)}".rstrip()
+
+
+def _format_runbook_progress(
+    log: LogState, statuses: Sequence[GateStatus], now: datetime, *, show_all: bool
+) -> Iterator[str]:
+    """Yield the gates of the runbook that are left out, done and due."""
+    graph = log.build_graph()
+    for warning in list_left_out_warnings(log, graph):
+        yield from layout.wrap_text("warning: ", warning)
+    if edited := list(dict.fromkeys(status.gate.id for status in statuses if status.is_edited)):
+        note = "the code has changed since the PASS, which still counts"
+        yield from layout.wrap_text("edited: ", f"{format_first_names(edited, 10)}: {note}")
+    if not log.undo_tracker.frozen:
+        gate_ids = None if show_all else _list_left_out_of_chosen_phases(graph)
+        yield from format_left_out_lines(graph, gate_ids)
+    yield from (
+        _format_gate_table(log, statuses, now)
+        if show_all
+        else _format_phase_progress(log, statuses)
+    )
+
+
+def _list_left_out_of_chosen_phases(graph: TaskGraph) -> set[str]:
+    """Return the gates that are left out, except in phases that the user's runbook ignores."""
+    optional = graph.optional_gate_ids
+    chosen = {gate.phase for gate in graph.gates if gate.id not in optional}
+    left_out = map(graph.get_gate, graph.left_out)
+    return {
+        gate.id for gate in left_out if not optional or gate.is_declared or gate.phase in chosen
+    }
+
+
+def _format_runbook_advice(
+    log: LogState, statuses: Sequence[GateStatus], *, disk_full: bool
+) -> Iterator[str]:
+    """Yield the next step of the runbook, or that nothing is due."""
+    graph = log.build_graph()
+    has_removed_failure = bool(StatusEvaluator(log, graph).list_removed_failures())
+    chosen = [status for status in statuses if status.gate.id not in graph.optional_gate_ids]
+    if advice := get_advice(statuses, log):
+        if impact := describe_impact([*advice.preparation, advice.step]):
+            yield from layout.wrap_text("impact: ", f"the command below {impact}")
+        for index, line in enumerate(advice.preparation):
+            yield from layout.wrap_text(" " * 7 if index else "first: ", line, keep_commands=True)
+        yield f"next: {'free disk space for the log; then ' if disk_full else ''}{advice.step}"
+    elif not has_removed_failure and all(status.counts_as_done for status in chosen):
+        scope = "that applies" if graph.left_out else "of the table"
+        if graph.optional_gate_ids:
+            scope = "of your runbook"
+        yield f"every gate {scope} is shown"
+    else:
+        yield "nothing is due; `dod` lists what was not done or not proved"
+
+
+def _describe_runs(log: LogState, live_runs: Container[str]) -> Iterator[str]:
+    """Yield lines about running drills, an unfinished last run and leftover locks."""
+    yield from map(str, log.undo_tracker.running_drills)
+    for run in history.group_by_run(log.lines)[-1:]:
+        if run.start and not run.end and not log.undo_tracker.running_drills:
+            state = (
+                "is still running"
+                if run.id in live_runs
+                else f"did not finish: {_MISSING_END_REASON}"
+            )
+            yield f"the last run, {to_single_line(run.id)}, {state}"
+    if leftover := log.undo_tracker.leftover_locks:
+        yield f"{leftover.gate} was not finished: {describe_leftover(leftover)}"
+
+
+def _describe_replaced_checks(log: LogState) -> Iterator[str]:
+    """Yield a note about failing checks that are ignored because their cluster was replaced."""
+    if failing := [
+        check for check in split_checks_by_cluster(log)[1] if check.verdict in FAILING_VERDICTS
+    ]:
+        last = max(check.started for check in failing)
+        text = f"{format_count(len(failing), 'failing check')} of {last:%Y-%m-%d %H:%M}Z"
+        yield f"not counted: {text}, from a cluster that has been replaced"
+        if any("::" not in check.gate for check in failing):
+            yield f"  re-run  {make_command_formatter(log)('-m', 'health')}"
+
+
+def _format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iterator[str]:
+    """Yield lines that list the finished phases, the gates due next and the later phases."""
+    graph = log.build_graph()
+    statuses = [status for status in statuses if status.gate.id not in graph.optional_gate_ids]
+    open_gates: dict[str, dict[str, None]] = {status.gate.phase.value: {} for status in statuses}
+    for status in statuses:
+        is_blocking = status.record or log.rules.can_block(
+            status.gate.phase, has_workers=log.current.has_workers
+        )
+        if not (status.counts_as_done or status.caveat):
+            open_gates[status.gate.phase.value][status.gate.id if is_blocking else ""] = None
+    for record in StatusEvaluator(log, graph).list_removed_failures():
+        phase_name = graph.get_gate(record.gate).phase.value
+        open_gates.setdefault(phase_name, {})[f"{record.gate} (removed)"] = None
+    due = [phase for phase, ids in open_gates.items() if any(ids)]
+    postponed = {status.gate.id for status in statuses if waits_for_restore(status, log)}
+    due.sort(key=lambda phase: open_gates[phase].keys() <= postponed)
+    if not any(gate_id.endswith(" (removed)") for ids in open_gates.values() for gate_id in ids):
+        advised = {status.gate.phase.value for status in list_due_gates(statuses, log)}
+        due.sort(key=lambda phase: phase not in advised)
+    # Without its open gates, a phase that has mostly passed would look as if it had not run.
+    begun = {status.gate.phase.value for status in statuses if status.counts_as_done}
+    later = [
+        f"{phase} (only {format_first_names(list(filter(None, open_gates[phase])), 3)})"
+        if phase in begun
+        else phase
+        for phase in due[1:]
+    ]
+    deferred: dict[str, dict[str, None]] = {}
+    for status in statuses:
+        if status.record and status.record.verdict is Verdict.DEFERRED and not status.later_proof:
+            deferred.setdefault(status.gate.phase.value, {})[status.gate.id] = None
+    finished = [phase for phase, ids in open_gates.items() if not ids]
+    later += (
+        f"{phase} ({format_first_names(list(deferred[phase]), 3)} DEFERRED)"
+        for phase in finished
+        if phase in deferred
+    )
+    rows = {
+        "done": ", ".join(phase for phase in finished if phase not in deferred),
+        "due": "".join(
+            f"{phase}: {', '.join(filter(None, open_gates[phase]))}" for phase in due[:1]
+        ),
+        "later": ", ".join(later),
+    }
+    for label, phases in rows.items():
+        if phases and not log.undo_tracker.frozen:
+            yield from layout.wrap_text(f"{label:<6}", f"phase {phases}")
+
+
+def _format_gate_table(
+    log: LogState, statuses: Sequence[GateStatus], now: datetime
+) -> Iterator[str]:
+    """Yield the table of `status --all`, with a row for each gate and each open undo."""
+    keys = [status.key for status in statuses] + [undo.key for undo in log.open_undos]
+    width = max(map(len, keys), default=4)
+    reason_counts = Counter(status.invalid_reason for status in statuses if status.invalid_reason)
+    footnotes = [note for note, count in reason_counts.items() if count >= _MIN_ROWS_FOR_FOOTNOTE]
+    yield f"{'GATE':<{width}}  {'VERDICT':<12}  {'AGE':>11}"
+    for undo in list_due_undos(log):
+        age = format_age(now - undo.started)
+        yield f"{undo.key:<{width}}  {undo.verdict:<12}  {age:>11}  {to_single_line(undo.summary)}"
+    for status in statuses:
+        record = status.record
+        verdict = record.verdict.value if record else "-"
+        age = format_age(now - record.started) if record else "-"
+        summary = to_single_line(record.summary) if record else status.gate.title
+        if status.invalid_reason in footnotes:
+            summary = f"[{footnotes.index(status.invalid_reason) + 1}] {summary}"
+        yield f"{status.key:<{width}}  {verdict:<12}  {age:>11}  {summary}"
+        if (note := status.note) and note not in footnotes:
+            yield f"{'':<{width}}  {'':<12}  {'':>11}  {note}"
+    current, replaced = split_checks_by_cluster(log)
+    for checks, suffix in ((current, ""), (replaced, ", on a cluster that has been replaced")):
+        for check in (record for record in checks if record.verdict in FAILING_VERDICTS):
+            when = f"{format_age(now - check.started)} ago{suffix}"
+            yield f"check {check.key}: {check.verdict}, {when}: {to_single_line(check.summary)}"
+    yield ""
+    for number, note in enumerate(footnotes, start=1):
+        yield f"[{number}] {note}"
+
+
+def format_done_lines(progress: DoneProgress) -> Iterator[str]:
+    """Yield each row of the Definition of Done with its evidence, and whether all are met.
+
+    Missing evidence comes before the rest, and an unmet row is marked in capitals.
+    """
+    left_out: dict[str, list[str]] = {}
+    for item in progress.items:
+        if item.left_out_reason:
+            left_out.setdefault(item.left_out_reason, []).append(item.criterion.claim)
+            continue
+        state = _STATE_LABELS.get(item.state, item.state.value)
+        yield f"{state:<10}  {item.criterion.section:<9}  {item.criterion.claim}"
+        satisfied = ", ".join(
+            _format_unbreakable(proof) for proof in item.evidence if proof.is_satisfied
+        )
+        note = ": ".join(
+            filter(None, (_UNMEETABLE_LABELS.get(item.criterion.kind), item.criterion.note))
+        )
+        for text in (*_format_missing_evidence(item.unsatisfied), satisfied, note):
+            yield from _wrap_indented(text, " " * 12)
+    for reason, claims in left_out.items():
+        yield from layout.wrap_text("left out    ", f"{reason}:")
+        yield from _wrap_indented("; ".join(claims), " " * 14)
+    yield ""
+    yield run_summary.format_done_summary(progress)
+    if progress.complete:
+        yield "complete: every gate has a dated PASS, or an ATTESTED or DEFERRED where that is due"
+        for item in progress.items:
+            if item.state not in {CriterionState.MET, CriterionState.LEFT_OUT}:
+                yield f"not shown by that: {item.criterion.claim} ({item.state})"
+        return
+    yield f"NOT complete: {len(progress.unsatisfied)} open"
+    for title, proofs in _group_by_phase(progress.unsatisfied):
+        for text in _format_missing_evidence(proofs):
+            yield from _wrap_indented(f"{title}: {text}", "  ")
+
+
+def _format_missing_evidence(evidence: Sequence[GateEvidence]) -> Iterator[str]:
+    """Yield a line for each gate whose verdict does not count, then one for all that never ran."""
+    yield from (_format_unbreakable(proof) for proof in evidence if proof.record)
+    if never_run := [proof.key for proof in evidence if not proof.record]:
+        yield f"not run: {', '.join(never_run)}"
+
+
+def _group_by_phase(evidence: Sequence[GateEvidence]) -> Iterator[tuple[str, list[GateEvidence]]]:
+    """Yield a heading and the gate results for each phase, followed by the open undos."""
+    for phase in list_steps():
+        if in_phase := [proof for proof in evidence if get_phase_name(proof.gate) == phase.value]:
+            yield f"phase {phase.value}", in_phase
+    if others := [proof for proof in evidence if not get_phase_name(proof.gate)]:
+        yield "open undos", others
+
+
+def _format_unbreakable(evidence: GateEvidence) -> str:
+    """Return the evidence as text with no-break spaces, so that it stays on one line."""
+    return str(evidence).replace(" ", _NO_BREAK_SPACE)
+
+
+def _wrap_indented(text: str, margin: str) -> Iterator[str]:
+    """Wrap the text to the terminal's width, with a hanging indent after the margin."""
+    wrapper = textwrap.TextWrapper(
+        get_terminal_width(),
+        initial_indent=margin,
+        subsequent_indent=f"{margin}  ",
+        break_on_hyphens=False,
+        break_long_words=False,
+    )
+    return (line.replace(_NO_BREAK_SPACE, " ") for line in wrapper.wrap(text))
+
+
+def format_run_lines(
+    run: LoggedRun, gate: str | None, live_runs: Container[str] = ()
+) -> Iterator[str]:
+    """Yield a run's header and a row for each of its log lines.
+
+    With `gate`, only that gate is shown, together with its evidence.
+    """
+    if gate is not None and not any(
+        gate in {candidate.gate, candidate.key} for candidate in run.records
+    ):
+        return
+    start = run.start
+    yield f"run {to_single_line(run.id)}"
+    for name in _RUN_HEADER_FIELDS:
+        value = start.fields.get(name) if start else None
+        if isinstance(value, str):
+            yield f"  {name}: {to_single_line(value)}"
+    is_new_roll = start is not None and start.fields.get("new_roll") is True
+    was_not_opened = is_new_roll and not any("roll_events" in line.fields for line in run.lines)
+    for line in [line for line in run.lines if "instance" in line.fields][-1:]:
+        roll_id = "not opened" if was_not_opened else line.fields["instance"]
+        yield "  " + to_single_line(f"roll: {roll_id} ({line.fields.get('procedure')})")
+    has_vip = LoggedCluster.from_fields(start.fields if start else {}).has_vip
+    for line in run.lines:
+        if record := parse_gate_record(line) or history.parse_check_record(line):
+            yield from _format_gate_lines(record, line, gate)
+        elif gate is None and line.kind is not LineKind.RUN_START:
+            text = format_log_line(line, has_vip=has_vip)
+            yield f"  {_format_line_time(line)}  {line.kind.value:<12}  {text}"
+    if not run.end:
+        state = "it is still running" if run.id in live_runs else _MISSING_END_REASON
+        yield f"  this run has not finished: {state}"
+    yield ""
+
+
+def format_verification_lines(verification: Verification) -> Iterator[str]:
+    """Yield the result of verifying the log: problems, notes, and then BROKEN or OK."""
+    for problem in verification.problems:
+        yield f"{verification.path}:{problem.line}: {to_single_line(problem.text)}"
+    for note in verification.notes:
+        yield f"note: {to_single_line(note)}"
+    if verification.problems:
+        first = verification.problems[0].line
+        yield f"BROKEN: {verification.path} was altered or damaged, first at line {first}"
+    else:
+        anchor_summary = (
+            "1 anchor agrees"
+            if verification.matching_anchors == 1
+            else f"{verification.matching_anchors} anchors agree"
+        )
+        yield (
+            f"OK: {verification.line_count} lines, the last is {verification.head.seq} "
+            f"{verification.head.hash}; {anchor_summary}"
+        )
+
+
+def _format_gate_lines(
+    record: GateRecord, line: LogLine, selected_gate: str | None
+) -> Iterator[str]:
+    """Yield a gate's row for `show`, and its facts and evidence if it is the selected gate."""
+    if selected_gate is not None and selected_gate not in {record.gate, record.key}:
+        return
+    yield (
+        f"  {_format_line_time(line)}  {record.verdict.value:<12}  {record.key}  "
+        f"({format_duration(record.seconds)})  {to_single_line(record.summary)}"
+    )
+    if selected_gate is None:
+        return
+    for name, value in record.facts.items():
+        yield f"    {to_single_line(name)}: {format_fact(name, value)}"
+    for entry in record.evidence:
+        yield from (f"    {text}" for text in format_evidence_lines(entry))
+
+
+def _format_line_time(line: LogLine) -> str:
+    """Format the time of a log line in UTC."""
+    return format_utc(parse_timestamp(line.at))

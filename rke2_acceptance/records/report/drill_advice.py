@@ -1,0 +1,81 @@
+"""Advice while a drill is running, and after one was killed or could not be undone."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, LeftoverLocks
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+
+_CLEAR_LATCH_OPTION: Final = "--clear-latch=NAME: what was repaired"
+
+
+def list_due_undos(log: LogState) -> list[GateRecord]:
+    """Return the open undos, except those of running drills, which are not due yet."""
+    running = {drill.run for drill in log.undo_tracker.running_drills}
+    return [undo for undo in log.open_undos if undo.run not in running]
+
+
+def format_wait_advice(log: LogState) -> str:
+    """Return the advice to wait for a running drill, or an empty string if none is running."""
+    return "".join(
+        f"wait until drill {drill.gate} has ended" for drill in log.undo_tracker.running_drills[:1]
+    )
+
+
+def list_undo_steps(
+    undo: GateRecord, log: LogState, format_command: Callable[..., str]
+) -> list[str]:
+    """Return what a person has to do first, if anything, and the command that settles the undo."""
+    drill = undo.gate.removesuffix(UNDO_SUFFIX)
+    timer_advice = log.undo_tracker.failed_timers.get(drill, [])
+    if undo in log.open_undos_of_users and undo not in log.undo_tracker.failed:
+        alarm = log.alarms.find_for_undo(undo)
+        key = alarm.key if alarm else drill
+        lock_holder = "" if alarm and alarm.run_ended else str(undo.run)
+        return [
+            *timer_advice,
+            f"check what {key} changed, and undo it; the suite cannot do that for you",
+            "other drills and rolls are blocked until it passes or the latch is cleared",
+            format_command(*build_unlock_options(LeftoverLocks(drill, lock_holder, latch=True))),
+        ]
+    if undo not in log.undo_tracker.unconfirmed:
+        # It set the latch, which no ordinary run clears.
+        return [
+            *timer_advice,
+            f"repair what {drill} left; drills are locked until then",
+            format_command(_CLEAR_LATCH_OPTION),
+        ]
+    # Every run checks the cluster after an unfinished drill, so a short phase is enough.
+    graph = log.build_graph()
+    phase = graph.recheck_step
+    has_drills = any(gate.drill for gate in graph.list_step_gates(phase))
+    check = format_command("-m", f"{phase.marker} and not drill" if has_drills else phase.marker)
+    if timer_advice:
+        return [*timer_advice, check]
+    if log.undo_tracker.was_checked(undo):
+        return [f"repair what {drill} left, or wait until the node's timer has undone it", check]
+    return [check]
+
+
+def build_unlock_options(leftover: LeftoverLocks) -> list[str]:
+    """Return the options that remove the lock and the latch that a drill left on the bastion."""
+    # `--release-lock` leaves the lock alone if the reason names another run than its holder.
+    release = f"--release-lock=NAME: run {leftover.lock_holder} is dead"
+    return [
+        *([_CLEAR_LATCH_OPTION] if leftover.latch else []),
+        *([release] if leftover.lock_holder else []),
+    ]
+
+
+def describe_leftover(leftover: LeftoverLocks) -> str:
+    """Return a message that the cluster has recovered, and what still blocks further drills."""
+    if leftover.latch and leftover.lock_holder:
+        return "the cluster has recovered; only the drill's lock and latch are left"
+    name = "latch" if leftover.latch else "lock"
+    return f"the cluster has recovered; only the drill's {name} is left"

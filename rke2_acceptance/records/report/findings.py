@@ -1,0 +1,147 @@
+"""Reads the findings of logged records for display, and merges those that many hosts share."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from rke2_acceptance.cluster.queries.findings import (
+    HINT_TYPES,
+    Finding,
+    get_hint_label,
+    mentions_all,
+)
+from rke2_acceptance.cluster.queries.polling import CONDITION_SEPARATOR
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
+from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, list_finding_entries
+
+if TYPE_CHECKING:
+    from collections.abc import Container, Iterable, Sequence
+
+    from rke2_acceptance.records.applylog.record import GateRecord
+
+HINT_LABELS: Final = frozenset({*HINT_TYPES, "next"})
+"""The labels under which a card shows hints."""
+
+_HOST_COMMAND_HINT = re.compile(r"([a-z ]+; )?on ([\w.-]+(?:, [\w.-]+)*): (.+)")
+
+
+class OmittedRow(str):  # noqa: SLOT000
+    """The row that stands for findings which the log does not keep.
+
+    Code that shortens the rows further adds `number` to its own count, so the total stays right.
+    """
+
+    number: int
+
+    def __new__(cls, number: int) -> Self:
+        """Return the row for that many findings."""
+        row = super().__new__(cls, f"and {number} more")
+        row.number = number
+        return row
+
+
+def get_record_findings(record: GateRecord) -> list[Finding]:
+    """Return a record's findings, escaped for display. If it has none, its summary is the one."""
+    return [
+        Finding(
+            to_single_line(str(entry.get("seen", ""))),
+            where=to_single_line(str(entry.get("where", ""))),
+            expected=to_single_line(str(entry.get("right", ""))),
+            cause=to_single_line(str(entry.get("cause", ""))),
+            hint=HINT_TYPES.get(str(entry.get("hint_label")), str)(
+                "\n".join(map(to_single_line, str(entry.get("look", "")).split("\n")))
+            ),
+            code=code or "",
+            details=(
+                escape_invisible(str(row)).replace("\n", " ").strip()
+                for row in as_list(entry.get("rows"))
+            ),
+        )
+        for entry, code in zip(list_finding_entries(record), get_finding_codes(record), strict=True)
+    ]
+
+
+def as_list(value: object) -> list[Any]:
+    """Return the value if it is a list, and an empty list otherwise."""
+    return value if isinstance(value, list) else []
+
+
+def format_finding_headline(finding: Finding) -> str:
+    """Return a finding's location, observation and expectation, without details or hint."""
+    is_in_details = mentions_all(" ".join(finding.details), finding.where)
+    return Finding(
+        finding.observed, where="" if is_in_details else finding.where, expected=finding.expected
+    )
+
+
+def unique_nonempty(texts: Iterable[str]) -> list[str]:
+    """Return the texts in order, without empty ones and duplicates."""
+    return list(filter(None, dict.fromkeys(texts)))
+
+
+def summarize_findings(
+    records: Sequence[GateRecord], *, omit_hints_for: Container[str] = ()
+) -> tuple[str, dict[str, list[str]]]:
+    """Return the first finding as a headline, and a card's rows with everything else.
+
+    Args:
+        records: The records that share the card.
+        omit_hints_for: The codes of the findings whose hints are left out.
+    """
+    by_cause: dict[str, Finding] = {}
+    for record in records:
+        for finding in get_record_findings(record):
+            key = (record.verdict is Verdict.UNKNOWN and finding.cause) or finding
+            by_cause.setdefault(key, finding)
+    (headline, observed), *others = _merge_similar_findings(by_cause.values()).items()
+    observed += [line for text, rows in others for line in (text, *(f"- {row}" for row in rows))]
+    counts = (record.found.get("more") for record in records)
+    if omitted := sum(count for count in counts if isinstance(count, int)):
+        observed.append(OmittedRow(omitted))
+    # The condition that was waited for is just the opposite of the headline, so it is cut off.
+    since = to_single_line(str(records[0].found.get("since", ""))).partition(CONDITION_SEPARATOR)[0]
+    hints = _build_hint_rows(
+        finding.hint for finding in by_cause.values() if finding.code not in omit_hints_for
+    )
+    return headline, {"observed": observed, "since": [since], **hints}
+
+
+def _merge_similar_findings(findings: Iterable[Finding]) -> dict[str, list[str]]:
+    """Return details by headline, with one entry for findings that differ only in their host."""
+    groups: dict[tuple[str, ...], list[Finding]] = {}
+    for finding in findings:
+        texts = (finding.observed, finding.expected, *finding.details)
+        key = tuple(text.replace(finding.where, "") for text in texts)
+        groups.setdefault(key, []).append(finding)
+    details: dict[str, list[str]] = {}
+    for first, *others in groups.values():
+        hosts = unique_nonempty(other.where for other in others if other.where != first.where)
+        same_elsewhere = [f"the same on {join_abbreviated(hosts)}"] if hosts else []
+        details.setdefault(format_finding_headline(first), []).extend(
+            [*filter(None, first.details), *same_elsewhere]
+        )
+    return details
+
+
+def _build_hint_rows(hints: Iterable[str]) -> dict[str, list[str]]:
+    """Return the lines of the hints, grouped under the labels `diagnose`, `fix` and `next`."""
+    by_label: dict[str, list[str]] = {}
+    for hint in filter(None, hints):
+        by_label.setdefault(get_hint_label(hint), []).extend(hint.split("\n"))
+    return {label: _merge_host_commands(lines) for label, lines in by_label.items()}
+
+
+def _merge_host_commands(lines: Iterable[str]) -> list[str]:
+    """Return the lines, with a command that is advised for several hosts listed once."""
+    by_command: dict[tuple[str, str], list[str]] = {}
+    for line in unique_nonempty(lines):
+        match = _HOST_COMMAND_HINT.fullmatch(line)
+        prefix, where, command = match.groups("") if match else ("", "", line)
+        by_command.setdefault((prefix, command), []).extend(where.split(", ") if where else ())
+    return [
+        f"{prefix}on {join_abbreviated(unique_nonempty(hosts))}: {command}" if hosts else command
+        for (prefix, command), hosts in by_command.items()
+    ]

@@ -1,0 +1,183 @@
+"""Groups the findings of the gates that have not passed by their cause, as health does."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS
+from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
+from rke2_acceptance.records.applylog.record import dict_or_empty
+from rke2_acceptance.records.report.findings import (
+    as_list,
+    format_finding_headline,
+    get_record_findings,
+)
+from rke2_acceptance.records.report.problems import group_by_cause
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rke2_acceptance.records.applylog.record import GateRecord
+
+
+@dataclass(slots=True)
+class GateProblem:
+    """One cause, with the gates that it has kept from passing.
+
+    Attributes:
+        statements: Copies of records that have only the findings that state the cause.
+        symptoms: Copies of records that have only the findings that the cause explains. The
+            causes that follow from it come first.
+        records: The complete records of both, in their original order.
+        is_measured: Whether the cause was measured after the gates had failed.
+    """
+
+    statements: list[GateRecord] = field(default_factory=list)
+    symptoms: list[GateRecord] = field(default_factory=list)
+    records: list[GateRecord] = field(default_factory=list)
+    is_measured: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """Some findings of a record, or a cause that was measured for it."""
+
+    source: GateRecord
+    record: GateRecord
+    cause: str
+    symptom_of: tuple[str, ...] = ()
+    is_measured: bool = False
+
+
+def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
+    """Return the problems in these FAIL or UNKNOWN records, with the measured causes first."""
+    parts = _list_measured_causes(records)
+    # A gate's finding is known by its gate, by its gate and node, and by the cause that it states.
+    names = {key: key for key in parts}
+    for key, part in parts.items():
+        names.setdefault(_qualify(part.source, part.cause), key)
+    for index, record in enumerate(records):
+        for position, entry in enumerate(list_finding_entries(record)):
+            if record.verdict is Verdict.FAIL and not entry.get("cause"):
+                nodes = str(entry.get("where", "")).split(", ")
+                for name in (record.gate, *(f"{record.gate} {node}" for node in nodes)):
+                    names.setdefault(_qualify(record, name), f"{index}.{position}")
+    for index, record in enumerate(records):
+        parts |= _split_record(record, index, names)
+    findings = [
+        Finding("", code=key, cause=part.cause, symptom_of=(f"{name} " for name in part.symptom_of))
+        for key, part in parts.items()
+    ]
+    problems = []
+    for group in group_by_cause(findings):
+        stating = [parts[finding.code] for finding in group.findings]
+        explained = [parts[finding.code] for finding in group.symptoms]
+        sources = {id(part.source) for part in (*stating, *explained)}
+        problems.append(
+            GateProblem(
+                list({id(part.record): part.record for part in stating}.values()),
+                [part.record for part in explained],
+                [record for record in records if id(record) in sources],
+                stating[0].is_measured,
+            )
+        )
+    return problems
+
+
+def _qualify(record: GateRecord, name: str) -> str:
+    """Return a name that is valid only in the record's run, as the cluster changes between runs."""
+    return f"{record.run} {name}"
+
+
+def _get_entry_id(entry: Mapping[str, Any]) -> str:
+    """Return the id of a logged finding."""
+    return f"{entry.get('code', '')} {entry.get('where', '')}"
+
+
+def _list_links(record: GateRecord, entry: Mapping[str, Any]) -> list[str]:
+    """Return the qualified names of what could explain a logged finding."""
+    return [_qualify(record, str(name)) for name in as_list(entry.get("symptom_of"))]
+
+
+def _list_measured_causes(records: Sequence[GateRecord]) -> dict[str, _Part]:
+    """Return the first measurement of each cause in each run, the most basic causes first."""
+    parts: dict[str, _Part] = {}
+    entries = [
+        (record, dict_or_empty(entry))
+        for record in records
+        for entry in as_list(record.facts.get(CAUSES))
+    ]
+    ranks = {str(cause): rank for rank, cause in enumerate(Cause)}
+    for record, entry in sorted(entries, key=lambda pair: ranks.get(str(pair[1].get("code")), 0)):
+        cause_id = _get_entry_id(entry)
+        rows = [row for row in _list_explanations(record) if cause_id in _list_explained(row)]
+        statement = replace(
+            record,
+            node=str(entry.get("where", "")),
+            verdict=Verdict.FAIL,
+            found={"findings": [entry], "since": record.found.get("since", "")},
+            facts={EXPLANATIONS: rows},
+        )
+        links = tuple(_list_links(record, entry))
+        part = _Part(record, statement, str(entry.get("cause", "")), links, is_measured=True)
+        parts.setdefault(_qualify(record, cause_id), part)
+    return parts
+
+
+def _list_explanations(record: GateRecord) -> list[Any]:
+    """Return the record's explanations as the log stores them."""
+    return as_list(record.facts.get(EXPLANATIONS))
+
+
+def _list_explained(explanation: Any) -> list[str]:
+    """Return the ids of the findings that a logged explanation is about."""
+    return list(map(str, as_list(dict_or_empty(explanation).get("findings"))))
+
+
+def _split_record(record: GateRecord, index: int, names: Mapping[str, str]) -> dict[str, _Part]:
+    """Return a part for each finding. Those that nothing explains stay together on one card."""
+    parts = {}
+    remaining = {}
+    for position, entry in enumerate(list_finding_entries(record)):
+        key = f"{index}.{position}"
+        links = _list_links(record, entry)
+        if record.verdict is Verdict.UNKNOWN and entry.get("cause"):
+            links.append(_qualify(record, str(entry["cause"])))
+        if causes := tuple(names[name] for name in links if name in names):
+            parts[key] = _Part(record, replace(record, found={"findings": [entry]}), key, causes)
+        else:
+            remaining[key] = entry
+    if not remaining:
+        return parts
+    rest = record
+    if parts or record.facts.get(CAUSES):
+        cause_ids = {
+            _get_entry_id(dict_or_empty(entry)) for entry in as_list(record.facts.get(CAUSES))
+        }
+        rows = [
+            row for row in _list_explanations(record) if cause_ids.isdisjoint(_list_explained(row))
+        ]
+        found: dict[str, Any] = {**record.found, "findings": list(remaining.values())}
+        rest = replace(record, found=found, facts={**record.facts, EXPLANATIONS: rows})
+    return parts | dict.fromkeys(remaining, _Part(record, rest, _get_stated_cause(rest)))
+
+
+def _get_stated_cause(record: GateRecord) -> str:
+    """Return a text that is equal for records that report the same problem."""
+    findings = get_record_findings(record)
+    gate = gates.find_gate(record.gate)
+    has_own_claim = gate and gate.is_declared and record.verdict is Verdict.FAIL
+    if gate and (gate.drill or has_own_claim or record.found.get("consequence")):
+        problem = record.gate
+    elif findings[0].cause and (
+        record.verdict is Verdict.UNKNOWN or all(finding.cause for finding in findings)
+    ):
+        problem = findings[0].cause
+    else:
+        problem = record.gate if record.node else format_finding_headline(findings[0])
+    return f"{record.verdict} {problem}"

@@ -1,0 +1,200 @@
+"""Makes one card for each cause among the findings of the health checks."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.common.messages.text import format_count, format_first_names
+from rke2_acceptance.procedures.model.run_kinds import RERUN_FACT, find_run_kind
+from rke2_acceptance.records.applylog.canonical_json import format_timestamp
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.explanations import get_explanations
+from rke2_acceptance.records.applylog.health.results import get_findings
+from rke2_acceptance.records.applylog.network import SUSPECTED
+from rke2_acceptance.records.applylog.record import list_or_empty
+from rke2_acceptance.records.report import advice
+from rke2_acceptance.records.report.advice import add_target_options
+from rke2_acceptance.records.report.cards import FAILING_VERDICTS, Card, CardStatus
+from rke2_acceptance.records.report.explanations import explain_health_rows
+from rke2_acceptance.records.report.findings import unique_nonempty
+from rke2_acceptance.records.report.problems import Problem, group_by_cause
+from rke2_acceptance.records.report.related_warnings import format_warnings_about
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from rke2_acceptance.records.applylog.explanations import Explanation
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+
+_MAX_NAMED_CHECKS: Final = 8
+_NEW_PROBLEM_AGE: Final = timedelta(minutes=5)
+# Beside a more urgent finding about the same subject, these only confirm that it is down.
+_CONFIRMING_CODES: Final = {"H16.missing", "H16.not-ready", "H16.heartbeat", "H17.restarts"}
+
+
+def has_health_cards(record: GateRecord) -> bool:
+    """Return whether the row's own findings explain its verdict.
+
+    They do not in a row of an earlier release, or if the check was interrupted.
+    """
+    levels = {finding.level.value for finding in get_findings(record)}
+    return record.verdict.value in levels if record.verdict in FAILING_VERDICTS else bool(levels)
+
+
+def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
+    """Return a card for each cause, warnings included, most urgent first."""
+    by_check = {record.gate: record for record in records if has_health_cards(record)}
+    findings = [finding for record in by_check.values() for finding in get_findings(record)]
+    modes = {False, *(record.is_api_only for record in by_check.values())}
+    formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
+    targets = {
+        mode: advice.get_last_target_options(log, api_only=mode, with_faults=True) for mode in modes
+    }
+    explanations = get_explanations(by_check.values())
+    problems = group_by_cause(findings, explanations)
+    cards = []
+    for problem in problems:
+        main = problem.main
+        checks = unique_nonempty(
+            finding.check for finding in (*problem.findings, *problem.symptoms)
+        )
+        record = by_check.get(main.check)
+        api_only = record is not None and record.is_api_only
+        rows = _build_rows(problem, checks)
+        rows = explain_health_rows(rows, [*problem.findings, *problem.symptoms], by_check.values())
+        rows["warnings"] = _list_related_warnings(problem, problems, explanations)
+        since = min(filter(None, (finding.since for finding in problem.findings)), default="")
+        is_old = record and since < format_timestamp(record.started - _NEW_PROBLEM_AGE)
+        if since and is_old and main.level is not Level.UNKNOWN:
+            rows["since"] = [f"{since[:16].replace('T', ' ')}Z"]
+        for label in ("diagnose", "fix"):
+            rows[label] = [add_target_options(row, targets[api_only]) for row in rows[label]]
+        if main.level is not Level.WARN:
+            options = map(str, list_or_empty(record.facts.get(RERUN_FACT) if record else None))
+            rows["re-run"] = [formatters[api_only](*_select_checks(checks), *options)]
+        excuse = "excused: " if main.excused_by else ""
+        kind = find_run_kind([main.check])
+        headline = main.observed if kind and kind.findings_name_subject else main.headline
+        cards.append(
+            Card(
+                CardStatus(main.level.value),
+                to_single_line(_get_label(problem)),
+                to_single_line(excuse + headline),
+                {label: list(map(to_single_line, lines)) for label, lines in rows.items() if lines},
+                records=[by_check[check] for check in checks if check in by_check],
+                is_health=True,
+            )
+        )
+    return cards
+
+
+def _list_related_warnings(
+    problem: Problem, problems: Iterable[Problem], explanations: Iterable[Explanation]
+) -> list[str]:
+    """Return the warnings about a failure's nodes, and about the other end of their connections."""
+    if problem.main.level is Level.WARN:
+        return []
+    ids = {finding.id for finding in problem.findings}
+    subjects = {finding.where for finding in problem.findings}
+    for explanation in explanations:
+        if not ids.isdisjoint(explanation.findings):
+            subjects.update(explanation.hosts)
+    warnings = [
+        finding
+        for other in problems
+        if other.main.level is Level.WARN
+        for finding in other.findings
+    ]
+    return format_warnings_about(subjects, warnings)
+
+
+def _get_label(problem: Problem) -> str:
+    """Return the problem's code, or else the check or the number of checks that it obstructs."""
+    main = problem.main
+    if main.level is not Level.UNKNOWN:
+        return main.code
+    checks = {finding.check for finding in (*problem.findings, *problem.symptoms)}
+    return format_count(len(checks), "check") if len(checks) > 1 else main.check
+
+
+def _select_checks(checks: Sequence[str]) -> list[str]:
+    """Return the arguments that run these checks again. A custom check is selected by its path."""
+    if kind := find_run_kind(checks):
+        return ["-m", kind.get_marker(checks[0])]
+    custom = unique_nonempty(check.partition("(")[0] for check in checks if "::" in check)
+    built_in = [check for check in checks if "::" not in check]
+    if not built_in:
+        return custom
+    selection = [f"--check={','.join(built_in)}"] if len(built_in) <= _MAX_NAMED_CHECKS else []
+    return ["-m", "health", *selection, *custom]
+
+
+def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
+    """Return the lines that describe a health problem, grouped by their label."""
+    main = problem.main
+    everything = [*problem.findings, *problem.symptoms]
+    others = [finding for finding in problem.findings[1:] if finding.level is not Level.UNKNOWN]
+    if main.level is Level.UNKNOWN and not main.cause:
+        others = [finding for finding in problem.findings if finding.where != main.where]
+    symptoms = [finding for finding in problem.symptoms if finding.level is not Level.UNKNOWN]
+    codes = _CONFIRMING_CODES - {main.code}
+    symptoms += [other for other in others if other.where == main.where and other.code in codes]
+    others = [finding for finding in others if finding not in symptoms]
+    effects = [line for line in _summarize(symptoms, main) if line not in main.headline]
+    unchecked = unique_nonempty(
+        finding.check for finding in everything if finding.level is Level.UNKNOWN
+    )
+    if checks[1:] and unchecked:
+        names = format_first_names(unchecked, _MAX_NAMED_CHECKS)
+        effects.append(f"{format_count(len(unchecked), 'check')} could not run completely: {names}")
+    suspected = [line for line in main.details if line.startswith(SUSPECTED)]
+    # The kubelet's message about a crash loop never says why the container crashes.
+    details = [line for line in main.details if "CrashLoopBackOff back-off" not in line]
+    observed = _merge_equal_errors(line for line in details if line not in suspected)
+    return {
+        "observed": [*observed, *_summarize(others, main)],
+        "suspect": [line.removeprefix(SUSPECTED) for line in suspected],
+        "effects": effects,
+        "diagnose": [] if main.waived else list(main.diagnose),
+        "fix": [] if main.waived else list(list_shown_repair_steps(main)),
+    }
+
+
+def _merge_equal_errors(lines: Iterable[str]) -> list[str]:
+    """Quote an error once, even if several lines of the form `NAME: ERROR` have it."""
+    names_by_error: dict[str, list[str]] = {}
+    for line in lines:
+        match = re.fullmatch(r"([\w./-]+)(: .+)", line)
+        name, error = match.groups() if match else ("", line)
+        names_by_error.setdefault(error, []).append(name)
+    return [", ".join(unique_nonempty(names)) + error for error, names in names_by_error.items()]
+
+
+def _summarize(findings: Iterable[Finding], main: Finding) -> list[str]:
+    """Return one line for each message, with all the subjects that have it."""
+    groups: dict[tuple[str, str], list[Finding]] = {}
+    for finding in findings:
+        groups.setdefault(_get_kind(finding), []).append(finding)
+    # The headline has already given an object's long name.
+    known_prefix = f"{main.where}: " if "/" in main.where else ""
+    lines = []
+    for kind, group in groups.items():
+        subjects = list(dict.fromkeys(finding.where for finding in group))
+        if kind == _get_kind(main):
+            lines.append(f"the same on {format_first_names(subjects, 5)}")
+        else:
+            also = f" (also {format_first_names(subjects[1:], 3)})" if subjects[1:] else ""
+            lines.append(group[0].headline.removeprefix(known_prefix) + also)
+    # Several checks can report the same unreachable node.
+    return unique_nonempty(lines)
+
+
+def _get_kind(finding: Finding) -> tuple[str, str]:
+    """Return a key that is equal for findings that differ only in their subject."""
+    code = "" if finding.level is Level.UNKNOWN else finding.code
+    return code, finding.observed.replace(finding.where, "")

@@ -1,0 +1,112 @@
+"""Summarizes each phase as one dated entry of the cumulative log."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.records.report.findings import unique_nonempty
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.procedures.model.gate import Step
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+    from rke2_acceptance.records.report.pages.sections import RunHistory
+
+
+@dataclass(frozen=True, slots=True)
+class PhaseEntry:
+    """One phase, with the current status of its gates."""
+
+    phase: Step
+    title: str
+    statuses: Sequence[GateStatus]
+    history: RunHistory
+    has_removed_failure: bool
+
+    @property
+    def records(self) -> list[GateRecord]:
+        """Return the latest record of each gate that has one."""
+        return [status.record for status in self.statuses if status.record]
+
+    @property
+    def is_done(self) -> bool:
+        """Return whether all of its gates count as done, and none was removed while it failed."""
+        if self.has_removed_failure:
+            return False
+        return all(status.counts_as_done for status in self.statuses)
+
+    @property
+    def state(self) -> str | None:
+        """Return the word on its badge, or None if none of its gates has run."""
+        verdicts = {record.verdict for record in self.records}
+        for verdict in (Verdict.FAIL, Verdict.UNKNOWN):
+            if verdict in verdicts:
+                return verdict
+        if self.is_done:
+            return "DONE"
+        return "INCOMPLETE" if verdicts else None
+
+    @property
+    def last_checked(self) -> datetime | None:
+        """Return when one of its gates last started."""
+        return max((record.started for record in self.records), default=None)
+
+    @property
+    def dating_record(self) -> GateRecord | None:
+        """Return the record that completed the phase, or the latest one if it is not done.
+
+        Checking a phase again does not change the date on which it was completed.
+        """
+        records = map(self._find_first_satisfied, self.records) if self.is_done else self.records
+        return max(records, key=lambda record: record.started, default=None)
+
+    @property
+    def authorizers(self) -> list[str]:
+        """Return the names of those who authorized its drills."""
+        return unique_nonempty(map(self.history.find_authorizer, self.records))
+
+    def _find_first_satisfied(self, record: GateRecord) -> GateRecord:
+        """Return the gate's first record that let the runbook go on with this cluster."""
+        for earlier in self.history.records_by_key.get(record.key, ()):
+            # A precondition is deferred before there is a cluster to identify.
+            is_same_cluster = earlier.identity == record.identity or (
+                earlier.identity is None and earlier.verdict is Verdict.DEFERRED
+            )
+            if earlier.verdict.satisfies_dependents and is_same_cluster:
+                return earlier
+        return record
+
+
+def list_phase_entries(
+    log: LogState, graph: TaskGraph, statuses: Sequence[GateStatus], history: RunHistory
+) -> list[PhaseEntry]:
+    """Return an entry for each phase that applies to the cluster, in running order."""
+    with_removed_failures = StatusEvaluator(log, graph).list_steps_with_removed_failures()
+    return [
+        PhaseEntry(
+            phase,
+            graph.procedure.step_titles[phase],
+            [status for status in statuses if status.gate.phase is phase],
+            history,
+            phase in with_removed_failures,
+        )
+        for phase in graph.steps
+    ]
+
+
+def format_phase_names(graph: TaskGraph, records: Iterable[GateRecord]) -> str:
+    """Name the phases of these records. A single phase is named with its title."""
+    present = {gate.phase for record in records if (gate := gates.find_gate(record.gate))}
+    phases = [phase for phase in graph.steps if phase in present]
+    if len(phases) == 1:
+        return f"phase {phases[0].value}, {graph.procedure.step_titles[phases[0]]}"
+    return f"phases {', '.join(phase.value for phase in phases)}" if phases else ""

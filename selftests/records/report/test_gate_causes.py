@@ -1,0 +1,386 @@
+"""One fault gives one card that is headed by its cause, and two faults give two cards."""
+
+import random
+import re
+from datetime import UTC, datetime
+from itertools import combinations
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.operations.health.examination.gate_causes import find_keepalived_error
+from rke2_acceptance.procedures.gates import GATES, get_gate, select_procedure
+from rke2_acceptance.records.applylog.explanations import Explanation
+from rke2_acceptance.records.applylog.record import GateRecord
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report.cards import CardStatus, build_problem_cards
+from rke2_acceptance.records.report.layout import format_card, format_cards
+from rke2_acceptance.session.examining import Examiner
+from rke2_acceptance.session.gate_causes import refer_to_role
+from rke2_acceptance.session.records import serialize_findings
+from selftests.components.gate_runner import run_gate
+from selftests.operations.health.harness import reply
+from selftests.operations.rolls.harness import serve_roll
+from selftests.passed import CONTROL_PLANES, NODES
+
+PHASE_B = ("B.1", "B.2", "B.3", "B.4", "B.5", "B.6", "B.7", "B.8")
+PHASE_C = ("C.1", "C.2", *(f"C.3[{name}]" for name in CONTROL_PLANES), "C.4", "C.7", "C.8")
+PHASE_E = ("E.2", "E.3", "E.4", "E.5")
+WORKER = "rke-platform01"
+PHASE_D = (f"D.1[{WORKER}]", "D.2", f"D.5[{WORKER}]", f"D.6[{WORKER}]")
+CONFIG_EXIT = "Keepalived_vrrp exited with permanent error CONFIG. Terminating"
+TWO_CLUSTERS = {"etcd-two-clusters": ["rke-cp02", "rke-cp03"]}
+REMOVED_MEMBER = {"etcd-member-missing": "rke-cp03"}
+TWO_HOLDERS = {"vip-held-by": ["rke-cp01", "rke-cp03"]}
+
+# Each fault of phase C has the part that it breaks, and the words that must head its card.
+FAULTS = (
+    ("etcd", {"server-stopped": "rke-cp02"}, "rke-cp02: rke2-server.service is stopped"),
+    ("etcd", {"etcd-member-down": "rke-cp02"}, "rke-cp02: etcd is not running"),
+    ("etcd", TWO_CLUSTERS, "there are 2 etcd clusters"),
+    ("keepalived", {"keepalived-stopped": "rke-cp02"}, "rke-cp02: keepalived.service is stopped"),
+    ("keepalived", {"keepalived-failed": "rke-cp03"}, "rke-cp03: keepalived.service is not run"),
+    ("vip", TWO_HOLDERS, "2 nodes hold the VIP"),
+    ("node", {"node-unregistered": "rke-cp03"}, "rke-cp03 is not registered"),
+    ("pod", {"platform-pod-on-cp": "rke-cp01"}, "is on rke-cp01"),
+)
+PAIRS = [pair for pair in combinations(FAULTS, 2) if pair[0][0] != pair[1][0]]
+SEED = 7
+NO_WAITING = dict.fromkeys(
+    ("vip_settle", "vip_holds", "cilium_status", "worker_registered", "nodes_ready"), 0.0
+)
+
+
+@pytest.fixture(scope="module")
+def shared_lab(tmp_path_factory):
+    with serve_roll(tmp_path_factory.mktemp("lab"), **NO_WAITING) as lab:
+        lab.client.forget = lab.client.clear_cache
+        yield lab
+
+
+@pytest.fixture
+def run_gates(shared_lab, tmp_path):
+    """Return a function that applies faults, runs gates in this process and returns the cards."""
+
+    def run(keys, *faults, changes=(), read_log=LogState):
+        shared_lab.reset()
+        command_log = shared_lab.lab.world.log
+        shared_lab.apply({"faults": list(faults)}, *changes)
+        # A fault that takes RKE2 off a server builds the lab's state anew, without this log.
+        shared_lab.lab.world.log = command_log
+        state = SimpleNamespace(
+            cluster=shared_lab.cluster,
+            client=shared_lab.client,
+            graph=select_procedure().expand(NODES),
+            ledger=SimpleNamespace(folder=tmp_path, run="1", read=read_log),
+        )
+        examiner = Examiner(state, clock=lambda: 0.0)
+        records = [run_and_examine(examiner, key) for key in keys]
+        return build_problem_cards([record for record in records if record], LogState())
+
+    return run
+
+
+def run_and_examine(examiner, key):
+    """Return the record of a gate as a run would log it, or None if the gate passes."""
+    gate_id, _, node = key.removesuffix("]").partition("[")
+    cluster = examiner.run.cluster
+    # P1 needs the state of a restore, and checks etcd as C.1 does.
+    outcome = run_gate(examiner.run.client, "C.1" if gate_id == "P1" else gate_id, node)
+    if outcome.verdict == "PASS":
+        return None
+    error = (CheckFailedError if outcome.verdict == "FAIL" else InconclusiveError)(outcome.text)
+    attempt = SimpleNamespace(
+        gate=get_gate(gate_id), node=cluster.node(node) if node else None, facts={}
+    )
+    examiner.explain_failure(attempt, error)
+    assert str(error) == outcome.text
+    found = serialize_findings(str(error), cluster, has_links=True)
+    return create_record(gate_id, found, outcome.verdict, node=node or None, facts=attempt.facts)
+
+
+def create_record(gate_id, found, verdict="FAIL", *, node=None, facts=None, run="1"):
+    return GateRecord(
+        gate=gate_id,
+        node=node,
+        verdict=Verdict(verdict),
+        summary="",
+        evidence=[],
+        facts=facts or {},
+        started=datetime.now(UTC),
+        seconds=0.0,
+        stop="",
+        section="",
+        title="",
+        deviation=None,
+        found=found,
+        run=run,
+    )
+
+
+def get_text(card):
+    return " ".join(" ".join(format_card(card, None)).split())
+
+
+def assert_each_has_a_card(cards, *headlines):
+    shown = [card.headline for card in cards]
+    assert len(cards) == len(headlines), shown
+    assert all(any(text in headline for headline in shown) for text in headlines), shown
+
+
+SINGLE_FAULTS = {
+    "server stopped": (PHASE_C, [FAULTS[0][1]], FAULTS[0][2], "systemctl start"),
+    "holder stopped": (PHASE_C, [{"server-stopped": "rke-cp01"}], "rke-cp01: rke2-server", "C.3"),
+    "not applied": (
+        PHASE_C,
+        [{"applied-control-planes": 2}],
+        "rke-cp03: RKE2 is not installed",
+        "playbook",
+    ),
+    "keepalived absent": (
+        PHASE_C,
+        [{"keepalived-absent": "rke-cp01"}],
+        "rke-cp01: keepalived.service is not installed",
+        "Apply the keepalived role",
+    ),
+    "no holder": (PHASE_B, ["vip-nowhere"], "no control plane holds the VIP", "B.1, B.3, B.4"),
+    "no quorum": (PHASE_B, ["etcd-quorum-lost"], "rke-cp02 and rke-cp03: etcd is not", "no quorum"),
+    "certificate": (
+        ("C.2",),
+        [{"api-certificate-names": {"node": "rke-cp01", "names": ["127.0.0.1"]}}],
+        "certificate is not valid for 10.72.0.20",
+        "`tls-san` in the rke2-server role's variables",
+    ),
+    "agent": (PHASE_E, [{"agent-down": "rke-cp02"}], "agent is not Ready on rke-cp02", "E.5"),
+    "host down": (PHASE_E, [{"host-down": "rke-cp03"}], "rke-cp03 is unreachable", "E.5"),
+    "no Cilium": (PHASE_E, ["cilium-not-installed"], "Cilium is not installed", "playbook"),
+    "no operator": (
+        PHASE_E,
+        [{"cilium-scaled-to-zero": "cilium-operator"}],
+        "Cilium operator: no pod",
+        "scaled to 0",
+    ),
+    "endpoint": (
+        ("C.1", "C.2", "C.4"),
+        [{"api-refused": "rke-cp01"}, {"vip-held-by": ["rke-cp01"]}],
+        "rke-cp01: its API server is not ready",
+        "C.1, C.2, C.4",
+    ),
+    "worker": (PHASE_D, [{"node-unregistered": WORKER}], f"{WORKER} is not registered", "D.6"),
+}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("keys", "faults", "headline", "text"), SINGLE_FAULTS.values(), ids=SINGLE_FAULTS
+)
+def test_one_fault_has_one_card_that_is_headed_by_it(run_gates, keys, faults, headline, text):
+    cards = run_gates(keys, *faults)
+    assert_each_has_a_card(cards, headline)
+    assert text in get_text(cards[0])
+    assert not re.search("kubectl failed|cluster-cidr", get_text(cards[0]))
+
+
+def list_pair_cases():
+    """Return all pairs in a seeded order. The first few are quick tests."""
+    pairs = random.Random(SEED).sample(PAIRS, len(PAIRS))
+    return [
+        pytest.param(
+            pair,
+            id="+".join(next(iter(fault)) for _, fault, _ in pair),
+            marks=() if index < 3 else pytest.mark.thorough,
+        )
+        for index, pair in enumerate(pairs)
+    ]
+
+
+@pytest.mark.parametrize("pair", list_pair_cases())
+def test_two_independent_faults_both_have_a_card(run_gates, pair):
+    cards = run_gates(PHASE_C, *(fault for _, fault, _ in pair))
+    assert_each_has_a_card(cards, *(headline for _, _, headline in pair))
+
+
+def test_a_second_holder_is_not_hidden_although_both_holders_have_a_fault(run_gates):
+    stopped = [{"keepalived-stopped": name} for name in TWO_HOLDERS["vip-held-by"]]
+    cards = run_gates(PHASE_C[2:5], *stopped, TWO_HOLDERS)
+    assert_each_has_a_card(cards, "2 nodes hold the VIP", "rke-cp01 and rke-cp03: keepalived")
+
+
+def test_a_second_etcd_cluster_is_not_hidden_by_a_stopped_server(run_gates):
+    cards = run_gates(["C.1"], TWO_CLUSTERS, {"server-stopped": "rke-cp03"})
+    assert any("there are 2 etcd clusters" in card.headline for card in cards)
+
+
+def test_the_card_of_two_etcd_clusters_does_not_advise_starting_a_server(run_gates):
+    (card,) = run_gates(["C.1"], {"etcd-two-clusters": ["rke-cp03"]}, FAULTS[0][1])
+    assert "rke2-server.service was stopped" in get_text(card)
+    assert "fix" not in card.rows
+
+
+def test_a_stopped_server_does_not_explain_that_its_member_was_removed(run_gates):
+    cards = run_gates(PHASE_C, REMOVED_MEMBER, {"server-stopped": "rke-cp03"})
+    assert_each_has_a_card(cards, "rke2-server.service is stopped", "none of them on rke-cp03")
+    assert "fix" not in cards[1].rows
+
+
+@pytest.mark.parametrize("has_formed", [False, True])
+def test_a_server_without_a_node_explains_its_missing_member_only_if_it_never_joined(
+    run_gates, has_formed
+):
+    line = SimpleNamespace(fields={"gate": "C.1", "verdict": "PASS" if has_formed else "FAIL"})
+    log = SimpleNamespace(lines=[line], current=LogState().current, open_restore=None)
+    faults = [REMOVED_MEMBER, {"server-stopped": "rke-cp03"}, {"node-unregistered": "rke-cp03"}]
+    cards = run_gates(["C.1", "C.4"], *faults, read_log=lambda: log)
+    assert cards[0].headline == "rke-cp03: rke2-server.service is stopped"
+    assert len(cards) == 1 + has_formed
+
+
+def test_a_server_that_has_left_etcd_is_not_hidden_by_its_api_being_down(run_gates):
+    cards = run_gates(["C.1"], {"etcd-split-brain": ["rke-cp03"]}, {"api-not-ready": "rke-cp03"})
+    assert_each_has_a_card(cards, "etcd is not running", "none of them on rke-cp03")
+
+
+def test_a_second_etcd_cluster_is_not_hidden_by_an_endpoint_that_is_down(run_gates):
+    cards = run_gates(["P1"], TWO_CLUSTERS, "vip-nowhere")
+    assert any("there are 2 etcd clusters" in card.headline for card in cards)
+
+
+def test_an_alarm_is_stated_once(run_gates):
+    (card,) = run_gates(["B.5", "C.1"], {"etcd-alarm": "NOSPACE"})
+    assert card.headline == "etcd has a NOSPACE alarm"
+    assert "observed" not in card.rows
+
+
+def test_a_closed_supervisor_port_is_named_when_it_moves_the_vip(run_gates):
+    (card,) = run_gates(["C.3[rke-cp01]"], {"supervisor-down": "rke-cp01"})
+    assert card.headline == "rke-cp01: RKE2's supervisor does not listen on port 9345"
+
+
+def test_a_host_that_refuses_ssh_is_not_suspected_of_being_down(run_gates):
+    (card,) = run_gates(["B.8"], {"ssh-refused": "rke-cp02"})
+    assert card.rows["diagnose"] == [
+        "check that sshd on rke-cp02 listens on port 22, and the firewall"
+    ]
+
+
+def test_a_card_lists_the_warnings_about_its_node():
+    failed = create_record("C.4", serialize_findings(Finding("is missing", where="rke-cp02")))
+    remarks = ["rke-cp02: the disk is filling up; next: df", "rke-cp03: the clock is late"]
+    records = [failed, create_record("C.7", {}, "PASS", facts={"remarks": remarks})]
+    (card,) = build_problem_cards(records, LogState(), warnings_from=records)
+    assert card.rows["warnings"] == ["C.7 rke-cp02: the disk is filling up"]
+
+
+def test_a_firewall_is_not_hidden_by_an_agent_that_is_down(run_gates):
+    cards = run_gates(PHASE_E, {"agent-down": "rke-cp02"}, {"hubble-port-dropped": "rke-cp02"})
+    assert_each_has_a_card(cards, "agent is not Ready on rke-cp02", "(Hubble): timed out")
+
+
+def test_a_first_server_that_has_lost_rke2_is_not_simply_applied_again(run_gates):
+    absent = "Id=rke2-server.service\nLoadState=not-found\nActiveState=inactive\nSubState=dead\n"
+    changes = [
+        reply("rke-cp01", "systemctl show .* rke2-server.service", f"{absent}UnitFileState=\n"),
+        reply("rke-cp01", "kubectl", rc=127),
+    ]
+    (card,) = run_gates(["C.4"], changes=changes)
+    assert "it founds a second cluster" in get_text(card)
+    assert "fix" not in card.rows
+
+
+def test_the_effects_are_left_out_if_the_card_does_not_fit(run_gates):
+    cards = run_gates(["B.3", "B.4"], "vip-nowhere")
+    complete = format_cards(cards, max_lines=99)
+    shortened = format_cards(cards, max_lines=len(complete) - 1)
+    assert next(line for line in complete if line not in shortened).startswith("  effects")
+
+
+def test_a_card_is_a_stop_only_if_a_gate_has_failed(run_gates):
+    (card,) = run_gates(["C.1"], {"server-stopped": "rke-cp02"})
+    assert card.status is CardStatus.UNKNOWN
+
+
+def test_the_card_quotes_the_journal_of_keepalived(run_gates):
+    line = '{"__REALTIME_TIMESTAMP":"1","MESSAGE":"(VI_1) interface eth9 doesn\'t exist"}\n'
+    journal = reply("rke-cp01", "journalctl -u keepalived", line)
+    (card,) = run_gates(["B.2"], {"keepalived-failed": "rke-cp01"}, changes=[journal])
+    assert "its journal: (VI_1) interface eth9 doesn't exist" in get_text(card)
+
+
+@pytest.mark.parametrize(
+    ("lines", "decisive"),
+    [
+        (["Starting Keepalived v2.2.8", "Unable to read configuration file x", CONFIG_EXIT], 1),
+        (["Unable to load ipset library", "(x: Line 3) Unknown keyword 'a'", CONFIG_EXIT], 1),
+        (["(x: Line 3) Unknown keyword 'a'", "Main process exited, code=killed, status=9/KILL"], 1),
+        (["Configuration file /etc/x", "Warning - keepalived has no configuration to run"], 1),
+        (
+            ["Configuration file 'x' is not a regular non-executable file", CONFIG_EXIT],
+            0,
+        ),
+        (["Can't open PID file /run/keepalived.pid (yet?): No such file or directory", ""], 1),
+        (["VRRP child process(7) died: Respawning", "Stopping", ""], 2),
+        ([CONFIG_EXIT, "Starting Keepalived v2.2.8", "code=killed, status=9/KILL"], 2),
+        (["(keepalived.conf: Line 9) auth_pass hunter2", "pid 7 exited with permanent error"], 1),
+        (["Starting Keepalived v2.2.8", "Stopping", ""], 2),
+    ],
+)
+def test_the_decisive_line_of_keepalived_is_from_its_latest_start(lines, decisive):
+    assert find_keepalived_error(lines) == lines[decisive]
+
+
+@pytest.mark.parametrize(
+    ("node", "run", "card_count"),
+    [("rke-cp01", "1", 1), ("rke-cp02", "1", 2), ("rke-cp01", "2", 2)],
+)
+def test_a_gate_explains_another_only_on_the_same_node_and_in_the_same_run(node, run, card_count):
+    cause = serialize_findings(Finding("no ping is answered", where="rke-cp01"))
+    effect = Finding("the port is closed", where=node, symptom_of=[f"F1.ping {node}"])
+    records = [
+        create_record("F1.3300", serialize_findings(effect, has_links=True), run=run),
+        create_record("F1.ping", cause),
+    ]
+    cards = build_problem_cards(records, LogState())
+    assert len(cards) == card_count
+    assert cards[-1].headline == "rke-cp01: no ping is answered"
+
+
+def test_gates_name_only_causes_and_gates_that_exist():
+    names = {
+        name.removeprefix(IF_INCONCLUSIVE).partition(" ")[0]
+        for gate in GATES
+        for name in gate.symptom_of
+    }
+    assert names <= {*Cause, *(gate.id for gate in GATES)}
+
+
+@pytest.mark.parametrize(
+    ("steps", "remaining"),
+    [
+        (["Correct `cni`. Then restart rke2-server.service."], "Correct `cni`."),
+        (["Correct `cni`", "Then restart RKE2 on one node at a time."], "Correct `cni`"),
+        (["set `cni` in /etc/rancher/rke2/config.yaml, and restart RKE2"], "set `cni`"),
+        (["Remove `cni` from /etc/rancher/rke2/config.yaml. Then restart it."], "Remove `cni`."),
+    ],
+)
+def test_the_repair_of_a_role_has_no_restart_by_hand(shared_lab, steps, remaining):
+    explanation = Explanation("rke-cp03", fix=tuple(steps))
+    assert refer_to_role(explanation, shared_lab.cluster).fix[1:] == (remaining,)
+
+
+def test_a_repair_of_the_host_keeps_its_restart(shared_lab):
+    step = "Turn swap off, or remove fail-swap-on from `kubelet-arg`. Then restart RKE2."
+    note, kept = refer_to_role(Explanation("rke-cp03", fix=(step,)), shared_lab.cluster).fix
+    assert note.startswith("Change no setting of RKE2 by hand")
+    assert kept == step
+
+
+def test_a_setting_is_corrected_in_the_role_and_not_on_the_host(shared_lab):
+    edit = Explanation("rke-cp03", fix=("set `cni` to `none` in /etc/rancher/rke2/config.yaml",))
+    first, step = refer_to_role(edit, shared_lab.cluster).fix
+    assert first.startswith("Correct the rke2-server role's variables and apply it again")
+    assert step == "set `cni` to `none`"
+    start = Explanation("rke-cp03", fix=("Run `sudo systemctl start rke2-server`.",))
+    assert refer_to_role(start, shared_lab.cluster) == start

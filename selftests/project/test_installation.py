@@ -205,9 +205,10 @@ def follow_the_page_on_own_runbooks(shell):
     *preparation, first, second, _ = re.findall(r"(?m)^\$ (.+)", page)
     for command in preparation:
         shell.run(command)
-    assert "servers.2" in shell.run(f"python -m {first}")
-    command = second.replace("pytest", "rke2-acceptance")
-    assert "PASS  handover.2" in shell.run(command)
+    with_marker = first.replace("rke2-acceptance run servers", "python -m pytest -m gate_servers")
+    assert with_marker != first
+    assert "servers.2" in shell.run(with_marker)
+    assert "PASS  handover.2" in shell.run(second)
     shutil.rmtree(shell.directory / "runbook")
     assert "done  phase servers, handover" in shell.run("rke2-acceptance status")
 

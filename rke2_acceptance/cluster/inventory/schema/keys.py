@@ -150,10 +150,24 @@ _TOFU: Final = {
     "program": Key(values.read_bastion_path, "The path of OpenTofu, if it is not on the PATH."),
     "chdir": Key(values.read_line, "The directory of the configuration.", _ALWAYS),
     "plan": Key(values.read_word, "The name of the saved plan in that directory.", _ALWAYS),
-    "resource": Key(values.read_line, "The resource address of the gateway.", _ALWAYS),
-    "nics": Key(values.read_dotted_path, "The path to the resource's interfaces.", _ALWAYS),
+    "resource": Key(
+        values.read_line,
+        "The resource address of the gateway, as `tofu state list` shows it.",
+        _ALWAYS,
+    ),
+    "nics": Key(
+        values.read_dotted_path,
+        "The dotted path to the resource's interfaces in `tofu show -json`, such as "
+        "`network_device` with bpg/proxmox or `input.nics` with terraform_data. A number selects "
+        "an element of a list, counting from 0. Each interface must have `bridge` and `firewall`.",
+        _ALWAYS,
+    ),
     "bridge": Key(values.read_interface_name, "The bridge of the new interface.", _ALWAYS),
-    "ip_config": Key(values.read_dotted_path, "The path to the resource's cloud-init addresses."),
+    "ip_config": Key(
+        values.read_dotted_path,
+        "The dotted path to the resource's cloud-init addresses, which may gain the allocated "
+        "address. Without this key, they must not change.",
+    ),
 }
 
 _PROXMOX_NODE: Final = {
@@ -169,7 +183,8 @@ _PROXMOX_NODE: Final = {
 _GROUP_VARS: Final = {
     "file": Key(
         values.read_relative_path,
-        "The variables file in the infrastructure checkout.",
+        "The variables file in the infrastructure checkout. Role defaults and host variables are "
+        "not read, and a template such as {{ vip }} cannot be compared.",
         default="ansible/inventories/prod/group_vars/all.yml",
     ),
     **{

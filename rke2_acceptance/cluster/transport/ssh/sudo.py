@@ -9,6 +9,7 @@ marker, so nothing that a command prints can ask for it.
 
 With pam_faillock, some versions of sudo count a refused `sudo -n` as a failed login. So it is never
 used to find out whether a host needs the password, and a host that refuses it is not asked again.
+After a wrong password, sudo prompts again and gets no answer, which may count as a second failure.
 """
 
 from __future__ import annotations

@@ -4,8 +4,41 @@
 #   ansible-playbook -i hosts.ini upgrade.yml -e rke2_version=v1.36.4+rke2r1 -e rke2_inventory=cluster.yaml
 #
 # Ansible's inventory must have the groups rke2_servers and rke2_agents.
-# Add -e rke2_parallel=10 --forks=10 to upgrade up to ten agents at once.
 # Run the same command again to continue after a failure. Nodes that have passed are left alone.
+# --check only reads the state of the roll. --limit upgrades only those nodes, and leaves the roll
+# open while others remain.
+#
+# Each node keeps its install method and its directory. The play stops before a node that has both
+# the RPMs and a tarball, or whose RPMs need transactional-update and a reboot.
+#
+# Optional variables:
+#
+#   rke2_drain                  Whether to drain each node. The default is false.
+#   rke2_drain_options          A list of options for `kubectl drain`. The default deletes the data
+#                               in emptyDir volumes: --ignore-daemonsets, --delete-emptydir-data
+#                               and --timeout=10m.
+#   rke2_parallel               How many agents may go at once. Give Ansible as many --forks. An agent
+#                               that fits into no batch goes alone at the end.
+#   rke2_resume                 The nodes that an interrupted play has left reserved, with commas
+#                               between them. Make sure that nobody else is working on them.
+#   rke2_accept                 A list of values for --accept.
+#   rke2_checks                 A list of values for --checks.
+#   rke2_skip                   A list of values for --skip.
+#   rke2_network                Whether to pass --network. The default is false.
+#   rke2_installer_url          Where each node gets RKE2's installer. A file:// URL works too.
+#   rke2_installer_checksum     The installer's checksum, as sha256:DIGEST. By default it is not checked.
+#   rke2_installer_environment  More variables for the installer, such as INSTALL_RKE2_ARTIFACT_PATH.
+#   rke2_snapshot_directory     The workstation's directory for the snapshots, by default
+#                               ~/rke2-snapshots. Ansible holds a snapshot in memory while it copies it.
+#   rke2_snapshot_host          A server with etcd. The default is the first that is not skipped.
+#   rke2_kubectl_host           A server with an API server. The default is the last that is not skipped.
+#   rke2_node_name              A host's name in the suite's inventory, if it differs from Ansible's.
+#   rke2_prefix                 Where RKE2 is installed, unless that is /usr/local, /opt/rke2 or /usr.
+#   rke2_data_dir               RKE2's data directory, by default /var/lib/rancher/rke2.
+#   rke2_acceptance_command     The suite's command, by default rke2-acceptance.
+#   rke2_acceptance_options     A list of options for every call of the suite, such as --reports=DIR.
+#                               If sudo needs a password, add --sudo-password-file=FILE here, and
+#                               give Ansible --ask-become-pass.
 ---
 - name: Check that the upgrade may start
   hosts: rke2_servers:rke2_agents

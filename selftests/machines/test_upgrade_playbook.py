@@ -13,10 +13,7 @@ import yaml
 from machines import dirs
 from machines.upgrade_playbook import PLAYBOOK
 
-PAGE = "".join(
-    (dirs.PROJECT_ROOT / "docs" / name).read_text("utf-8")
-    for name in ("upgrades.md", "upgrade-reference.md")
-)
+PAGE = (dirs.PROJECT_ROOT / "docs" / "upgrades.md").read_text("utf-8")
 TEXT = PLAYBOOK.read_text("utf-8")
 
 
@@ -37,10 +34,18 @@ def test_the_playbook_stops_at_an_error_and_needs_only_ansible_core():
     assert "ansible.builtin.systemd_service" not in modules
 
 
-def test_the_page_explains_every_setting_of_the_playbook():
+def list_variables(text):
+    return set(re.findall(r"\brke2_[a-z_]+", text))
+
+
+def test_the_opening_comment_explains_every_setting_of_the_playbook():
+    comment, _, plays = TEXT.partition("\n---\n")
     internal_groups = {"rke2_remaining", "rke2_alone", "rke2_upgraded"}
-    settings = set(re.findall(r"\brke2_[a-z_]+", TEXT)) - internal_groups
-    assert settings == set(re.findall(r"\brke2_[a-z_]+\b(?!/)", PAGE))
+    assert list_variables(comment) == list_variables(plays) - internal_groups
+
+
+def test_the_page_names_only_settings_that_the_playbook_has():
+    assert {"rke2_version"} <= list_variables(PAGE) <= list_variables(TEXT)
 
 
 @pytest.mark.external

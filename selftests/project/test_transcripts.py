@@ -53,9 +53,11 @@ def test_an_allowed_outage_does_not_outdate_a_transcript(outage):
 
 @pytest.mark.parametrize("page", [page for page in PAGES if page.parent != ROOT], ids=get_id)
 def test_a_guide_is_short(page):
-    prose = re.sub(r"(?ms)^```.*?^```$|<!--.*?-->", "", page.read_text("utf-8"))
+    """A guide ends with its last transcript. The page may go on to answer further questions."""
+    guide, _, _ = page.read_text("utf-8").rpartition("<!-- transcript")
+    prose = re.sub(r"(?ms)^```.*?^```$|<!--.*?-->", "", guide)
     words = [word for word in prose.split() if re.search(r"\w", word)]
-    assert len(words) <= MAX_WORDS_OF_PROSE, "move exceptions and limits to a reference page"
+    assert len(words) <= MAX_WORDS_OF_PROSE, "move exceptions and limits behind the guide"
 
 
 def test_the_guide_to_own_runbooks_quotes_the_example():

@@ -2,6 +2,7 @@
 
 Nearly everywhere that is 127.0.0.1, so a probe goes there first, and the node's settings are read
 only if it cannot connect. A default cluster therefore needs no further round of requests.
+On a cluster with IPv6 first, each round of etcd queries waits about 5 s for that first attempt.
 """
 
 from __future__ import annotations

@@ -109,7 +109,8 @@ def list_nodes_without_proxy(ctx: Context) -> set[str]:
 def check_service_proxy(ctx: Context) -> Iterator[Finding]:
     """Yield a finding if kube-proxy is disabled, nothing replaces it, and the network is broken.
 
-    A proxy could run on the hosts themselves, so the settings alone do not fail.
+    A proxy could run on the hosts themselves, so the settings alone do not fail. Calico can
+    replace kube-proxy too, but its settings are not read, so it never gets this finding.
     """
     cni = ctx.cluster.network.cni
     if not _has_broken_network_pod(ctx, list_nodes_without_proxy(ctx)):

@@ -1,4 +1,10 @@
-"""The table of host rules, which `preflight`, rolls, restores and examinations all apply."""
+"""The table of host rules, which `preflight`, rolls, restores and examinations all apply.
+
+The rules follow RKE2's source and manual, and were tried on simulated hosts with the defaults of
+Ubuntu 24.04, Rocky Linux 9 and SLES 15. There is no rule for swap, for forwarding that is off, or
+for modules that are only not loaded, because RKE2 copes with those. There is none for fapolicyd
+either, because RKE2's installer adds the exceptions for it.
+"""
 
 from __future__ import annotations
 

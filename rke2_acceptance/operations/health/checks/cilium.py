@@ -345,7 +345,10 @@ def _check_identities(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding for each node that an agent cannot reach through the pod network."""
+    """Yield a finding for each node that an agent cannot reach through the pod network.
+
+    Only one agent's probes are read, so a fault between two other nodes is not noticed.
+    """
     # During a roll, kubectl might pick the agent on the node that is being changed.
     if ctx.cluster.has(Part.RUNBOOK_SITE) and not ctx.roll:
         health = ctx.query(CiliumCluster).probes()

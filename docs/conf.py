@@ -1,7 +1,7 @@
 """Configures Sphinx for `make site`, which builds the manual's Markdown files as they are.
 
 The files must also work on a forge, so they contain nothing of Sphinx's. The navigation is
-derived from the links in each directory's README.md, and a page that none lists fails the build.
+derived from the headings and links of docs/README.md, and a page that it lacks fails the build.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 _ROOT: Final = Path(__file__).resolve().parents[1]
 _CONTENTS: Final = _ROOT / "docs/README.md"
+_DEVELOPERS_GROUP: Final = "Development"
 _RELATIVE_LINK: Final = re.compile(r"\[([^\]]*)\]\(([^:)#\s]+)(?:#[^)]*)?\)")
 
 project = "rke2-acceptance"
@@ -41,17 +42,34 @@ html_show_copyright = False
 html_use_index = False
 
 
-def find_index(page: Path) -> Path | None:
-    """Return the README.md that must list a page, which is the nearest one above it."""
-    candidates = (directory / "README.md" for directory in page.parents)
-    return next((index for index in candidates if index != page and index.is_file()), None)
+def list_linked_pages(directory: Path, text: str) -> list[Path]:
+    """Return the pages to which a text in this directory links, in order."""
+    paths = ((directory / target).resolve() for _, target in _RELATIVE_LINK.findall(text))
+    return list(dict.fromkeys(path for path in paths if path.suffix == ".md"))
 
 
-def list_pages(index: Path, text: str) -> list[Path]:
-    """Return the pages that belong to an index, in the order in which this part of it has them."""
-    paths = ((index.parent / target).resolve() for _, target in _RELATIVE_LINK.findall(text))
-    pages = (path for path in paths if path.suffix == ".md" and find_index(path) == index)
-    return list(dict.fromkeys(pages))
+def list_subpages(page: Path) -> list[Path]:
+    """Return the pages below its own directory to which a README.md links."""
+    if page.name != "README.md":
+        return []
+    linked = list_linked_pages(page.parent, page.read_text("utf-8"))
+    return [other for other in linked if other.is_relative_to(page.parent)]
+
+
+def read_groups() -> dict[str, list[Path]]:
+    """Return the pages under each heading of docs/README.md.
+
+    The pages of a subdirectory follow its README.md in the same list. The theme would hide nested
+    pages in a collapsed entry.
+    """
+    _, *sections = re.split(r"(?m)^## ", _CONTENTS.read_text("utf-8"))
+    groups: dict[str, list[Path]] = {}
+    for section in sections:
+        caption, _, text = section.partition("\n")
+        groups[caption] = []
+        for page in list_linked_pages(_CONTENTS.parent, text):
+            groups[caption] += [page, *list_subpages(page)]
+    return groups
 
 
 def format_toctree(pages: list[Path], caption: str = "") -> str:
@@ -61,22 +79,8 @@ def format_toctree(pages: list[Path], caption: str = "") -> str:
     return "\n".join(["", "```{toctree}", *options, "", *names, "```", ""])
 
 
-def format_top_navigation() -> str:
-    """Return a group of pages for each heading of docs/README.md, and one for the project."""
-    groups = {"": [_CONTENTS]}
-    listed: set[Path] = set()
-    introduction, *sections = re.split(r"(?m)^## ", _CONTENTS.read_text("utf-8"))
-    for section in sections:
-        caption = section.partition("\n")[0]
-        groups[caption] = [page for page in list_pages(_CONTENTS, section) if page not in listed]
-        listed.update(groups[caption])
-    groups[""] += [page for page in list_pages(_CONTENTS, introduction) if page not in listed]
-    groups["Project"] = [_ROOT / "CONTRIBUTING.md", _ROOT / "CHANGELOG.md"]
-    return "".join(format_toctree(pages, caption) for caption, pages in groups.items() if pages)
-
-
 def prepare_page(_app: Sphinx, name: str, source: list[str]) -> None:
-    """Add the navigation to an index, and turn links to directories into plain text."""
+    """Add the navigation to the first page, and turn links to directories into plain text."""
     page = _ROOT / f"{name}.md"
 
     def unlink_directory(link: re.Match[str]) -> str:
@@ -84,12 +88,18 @@ def prepare_page(_app: Sphinx, name: str, source: list[str]) -> None:
 
     text = _RELATIVE_LINK.sub(unlink_directory, source[0])
     if name == root_doc:
-        text += format_top_navigation()
-    elif page.name == "README.md" and page != _CONTENTS:
-        text += format_toctree(list_pages(page, text))
+        text += format_toctree([_CONTENTS])
+        text += "".join(format_toctree(pages, caption) for caption, pages in read_groups().items())
     source[0] = text
 
 
+def exclude_from_search(app: Sphinx, name: str, _source: list[str]) -> None:
+    """Keep a page for developers out of the search, where it would crowd out the users' pages."""
+    if _ROOT / f"{name}.md" in read_groups()[_DEVELOPERS_GROUP]:
+        app.env.metadata[name]["no-search"] = True
+
+
 def setup(app: Sphinx) -> None:
-    """Have Sphinx pass every page through `prepare_page`."""
+    """Have Sphinx pass every page through `prepare_page` and `exclude_from_search`."""
     app.connect("source-read", prepare_page)
+    app.connect("source-read", exclude_from_search)

@@ -31,8 +31,7 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite
 
 GUIDE: Final = ROOT / "docs" / "runbook" / "bringing-up.md"
-LATER_PHASES: Final = GUIDE.with_name("later-phases.md")
-OUTLINE: Final = GUIDE.with_name("phases.md")
+PHASES: Final = GUIDE.with_name("phases.md")
 REFERENCE_PAGES: Final = sorted(set(PAGES) - {ROOT / "README.md", ROOT / "docs" / "tutorial.md"})
 """The pages whose commands test_installation.py does not run."""
 BUILT_IN_PAGES: Final = sorted(set(PAGES) - {ROOT / "docs" / "own-runbook.md"})
@@ -166,12 +165,12 @@ def test_python_module_accepts_its_arguments(command, tmp_path):
 
 
 def test_the_outline_lists_every_phase_in_order():
-    text = OUTLINE.read_text("utf-8")
+    text = PHASES.read_text("utf-8")
     assert re.findall(r"(?m)^\| ([A-Z0-9]+) \|", text) == [phase.value for phase in Phase]
 
 
 def test_the_guide_shows_every_required_attestation():
-    text = "".join(page.read_text("utf-8") for page in (GUIDE, LATER_PHASES, OUTLINE))
+    text = "".join(page.read_text("utf-8") for page in (GUIDE, PHASES))
     missing = {gate.id for gate in GATES if gate.attested and f'--attest="{gate.id}=' not in text}
     assert missing == {"P4"}, "only P4 is attested through --authorize"
 
@@ -195,7 +194,7 @@ def test_the_guides_snapshot_attestation_is_accepted_without_proxmox_access(tmp_
 def test_the_guide_saves_the_tofu_plan_where_the_inventory_expects_it():
     tofu = load_inventory(Path(WETOPI)).tofu
     assert tofu is not None
-    (line,) = re.findall(r"(?m)^tofu .*? plan .*$", LATER_PHASES.read_text("utf-8"))
+    (line,) = re.findall(r"(?m)^tofu .*? plan .*$", PHASES.read_text("utf-8"))
     _, chdir, _, out, *_ = shlex.split(line, comments=True)
     assert tofu.chdir.endswith(f"/{chdir.removeprefix('-chdir=')}")
     assert out == f"-out={tofu.plan}"
@@ -218,12 +217,12 @@ def test_following_the_guide_completes_the_definition_of_done(tmp_path, capsys):
 
 def list_guide_runs():
     """Return the arguments of each run of gates in the guide, except the one with a fault."""
-    text = GUIDE.read_text("utf-8") + LATER_PHASES.read_text("utf-8")
-    phases = text[text.index("\n## Phase 0") : text.index("\n## Handing over")]
+    text = GUIDE.read_text("utf-8") + PHASES.read_text("utf-8")
+    phases = "".join(re.findall(r"(?ms)^## Phases? \w+[: ].*?(?=^## )", text))
     runs = [
         fill_placeholders(command.argv[1:])
         for command in find_commands_in_blocks(GUIDE.name, phases)
-        if command.argv[0] == "pytest" and "--scenario" not in shlex.join(command.argv)
+        if command.argv[0] == "rke2-acceptance" and "--scenario" not in shlex.join(command.argv)
     ]
     assert len(runs) > len(Phase)
     return runs

@@ -20,11 +20,24 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import environment, log_lines
 
 README = (ROOT / "README.md").read_text("utf-8")
-RUNBOOK_PART, HEALTH_PART = README.split("## Checking the health")
+INSTALLATION_PART, RUNBOOK_PART = README.split("Or work in the clone itself:")
 TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text("utf-8")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
 RELEASE = f"rke2-acceptance {PROJECT['version']}"
 LIBRARIES = Path(sysconfig.get_path("purelib"))
+EVERYDAY_COMMANDS = (
+    "rke2-acceptance init --ssh my-server",
+    "export RKE2_INVENTORY=cluster.yaml",
+    "rke2-acceptance health",
+    "rke2-acceptance network",
+    "rke2-acceptance explain H6.no-copy",
+    "rke2-acceptance examples",
+    "rke2-acceptance upgrade check --to=v1.36.4+rke2r1",
+    "rke2-acceptance upgrade before --to=v1.36.4+rke2r1",
+    "rke2-acceptance upgrade next",
+    "rke2-acceptance upgrade node server-1",
+)
+"""What a user runs after the README's commands. Each needs other files of the package."""
 CUSTOM_CHECKS = """
 import fixtures, pytest
 from fixtures.session.marks import gate
@@ -140,7 +153,7 @@ def install_as_in_the_readme(home):
     shell.run("git init")
     shell.run(f"git --work-tree={shlex.quote(str(ROOT))} add --all -- ':!selftests'")
     shell.run("git checkout-index --all")
-    shell.run(read_steps(HEALTH_PART)[0].command)
+    shell.run(read_steps(INSTALLATION_PART)[0].command)
 
     venv = home / "tools" / "rke2-acceptance"
     (site,) = venv.glob("lib/*/site-packages")
@@ -165,7 +178,7 @@ def check_installed_files(site):
 
 
 def follow_the_readme(shell):
-    for step in read_steps(HEALTH_PART)[1:]:
+    for step in [*read_steps(INSTALLATION_PART)[1:], *map(Step, EVERYDAY_COMMANDS)]:
         if "--kubeconfig" in step.command:
             # This names the reader's own file, and --lab cannot stand in for it.
             assert "prod.yaml cannot be read" in shell.run(step.command, status=4)
@@ -228,22 +241,25 @@ def run_custom_checks(shell):
 
 def test_the_readme_says_how_to_repeat_its_transcript():
     """test_transcripts.py runs the transcript, and thereby these commands too."""
-    bring_up, _ = RUNBOOK_PART.split("## Adopting")
-    settings = Settings.parse(re.search(r"(?s)<!-- transcript(.*?)-->", bring_up)[1])
-    arguments = re.findall(r"(?m)^\$ pytest (.+)", bring_up)
+    settings = Settings.parse(re.search(r"(?s)<!-- transcript(.*?)-->", RUNBOOK_PART)[1])
+    arguments = re.findall(r"(?m)^\$ pytest (.+)", RUNBOOK_PART)
     expected = [settings.setup, *(f"pytest {settings.options} {text}" for text in arguments)]
-    shown = [step.command for step in read_steps(bring_up) if step.command.startswith("pytest")]
+    commands = [step.command for step in read_steps(RUNBOOK_PART)]
+    shown = [command for command in commands if command.startswith("pytest")]
     assert list(map(shlex.split, shown)) == list(map(shlex.split, expected))
 
 
 @pytest.mark.thorough
 @pytest.mark.extended
-def test_the_readmes_adoption_works_in_a_checkout(tmp_path):
+def test_the_adoption_with_argo_cd_works_in_an_empty_directory(tmp_path):
+    page = (ROOT / "docs" / "runbook" / "adopting.md").read_text("utf-8")
+    adoption, status, *_ = read_steps(page)
+    assert "If Argo CD is installed, add `d2,g`" in page
+    command = adoption.command.replace(" --by=NAME", ",d2,g --by=Ada")
     shell = Shell(tmp_path / "shell", Path(sys.executable).parent)
-    shell.directory = ROOT
-    _, adoption = RUNBOOK_PART.split("## Adopting")
-    for step in read_steps(adoption):
-        shell.run(f"{step.command} --lab --reports={tmp_path}/adopted")
+
+    assert "G.9 is not adopted" in shell.run(f"{command} --lab")
+    assert "done  phase B, C, F6, E, D, D2" in shell.run(f"{status.command} --lab")
 
 
 @pytest.mark.external

@@ -82,14 +82,13 @@ bench: .venv/.bench ## compare round trips, time and memory with testinfra and A
 	@.ci/step 'benchmarks' .ci/bench
 
 docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and the API, the inventory's schema, and the guides' transcripts
-	@.ci/step 'docs/runbook/gates.md' $(python) docs/scripts/gate_list.py
-	@.ci/step 'docs/upgrade-reference.md' $(python) docs/scripts/roll_gate_list.py
-	@.ci/step 'docs/development/api.md' $(python) docs/scripts/api_reference.py
-	@.ci/step 'docs/limits.md' $(python) docs/scripts/limit_list.py
-	@.ci/step 'docs/findings.md' $(python) docs/scripts/finding_list.py
-	@.ci/step 'docs/alerts.md' $(python) docs/scripts/alert_list.py
-	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.cluster.inventory.schema.json_schema
-	@.ci/step 'transcripts from the lab' $(python) docs/scripts/transcripts.py
+	@.ci/step 'docs/gates.md' $(python) -m docs.scripts.gate_list
+	@.ci/step 'docs/development/api.md' $(python) -m docs.scripts.api_reference
+	@.ci/step 'docs/limits.md' $(python) -m docs.scripts.limit_list
+	@.ci/step 'docs/findings.md' $(python) -m docs.scripts.finding_list
+	@.ci/step 'docs/alerts.md' $(python) -m docs.scripts.alert_list
+	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.inventory.schema.json_schema
+	@.ci/step 'transcripts from the lab' $(python) -m docs.scripts.transcripts
 
 # Every build starts afresh, because Sphinx would not check the links of unchanged pages again.
 site: build/site-venv/.stamp ## build the manual as a searchable site in build/site, and fail on a broken link

@@ -4,21 +4,22 @@ from pathlib import Path
 
 import yaml
 
-from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from docs.scripts.finding_list import format_anchor
+from docs.scripts.markdown import format_table
+from rke2_acceptance.inventory.health_checks import CHECKS
 
 TARGET = Path(__file__).parents[1] / "alerts.md"
 _PAGE_HEADER = """\
-# Common alerts and their checks
+<!-- `make docs` generates this page from docs/alerts/, with docs/scripts/alert_list.py. -->
 
-`make docs` generates this page from `docs/alerts/`.
+# Common alerts and their findings
 
-Most Kubernetes operators are paged by these {total} alerts of kubernetes-mixin, node-mixin and
-etcd's mixin. {covered} have a counterpart among the [health checks](health.md): a finding for the
-alert's own condition, with a test that changes only that condition. Health reads the cluster once
-per run, so it has its own [limits](limits.md) and compares counters with the previous day.
+If you know the alerts of kubernetes-mixin, node-mixin and etcd's mixin, this table tells you which
+finding of the [health checks](health.md) reports the same problem. Of these {total} common alerts,
+{covered} have such a finding, and a test causes each alert's condition to confirm that.
 
-| alert | check | finding, or why there is none |
-|---|---|---|
+An alert watches a metric all the time, whereas a health run reads the cluster once. The findings
+therefore have their own [limits](limits.md), and compare counters with those of the previous day.
 """
 
 
@@ -31,16 +32,17 @@ def load_alerts() -> list[dict[str, str]]:
 
 def render() -> str:
     """Return the whole page."""
-    names = {code: check.name for check in CHECKS for code in check.codes}
+    anchors = {code: format_anchor(check) for check in CHECKS for code in check.codes}
     alerts = load_alerts()
-    rows = [
-        f"| {entry['alert']} | {names[entry['finding']]} | `{entry['finding']}` |\n"
-        if "finding" in entry
-        else f"| {entry['alert']} | none | {entry['reason']} |\n"
-        for entry in alerts
-    ]
+    rows = []
+    for entry in alerts:
+        if code := entry.get("finding"):
+            rows.append((entry["alert"], f"[`{code}`](findings.md{anchors[code]})"))
+        else:
+            rows.append((entry["alert"], f"None. {entry['reason']}"))
     covered = sum("finding" in entry for entry in alerts)
-    return _PAGE_HEADER.format(total=len(alerts), covered=covered) + "".join(rows)
+    header = _PAGE_HEADER.format(total=len(alerts), covered=covered)
+    return f"{header}\n{format_table(('Alert', 'Finding'), rows)}"
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 import ast
 import inspect
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from importlib import import_module
 from pathlib import Path
@@ -12,14 +12,16 @@ from rke2_acceptance import api
 
 TARGET = Path(__file__).parents[1] / "development" / "api.md"
 _PAGE_HEADER = """\
+<!-- `make docs` generates this page from the docstrings, with docs/scripts/api_reference.py. -->
+
 # API reference
 
-`make docs` writes this page from the docstrings in the code.
-
 Gates, drills and checks import these names from `rke2_acceptance.api`, which stays compatible from
-release to release. **Every other module is internal** and may change; see
-[Keeping earlier releases working](old-names.md) for the names of releases 0.1 and 0.2.
+release to release. **Every other module is internal** and may change.
 `pytest --lab --fixtures` describes the fixtures.
+
+Some classes have members that mainly the suite itself uses. This page only names those members,
+and Python's `help()` describes them.
 """
 SECTIONS = {
     "Declaring gates and checks": (
@@ -44,11 +46,46 @@ SECTIONS = {
         "AllowedGap AvailabilityMonitor make_placeholder_node"
     ),
 }
+_DESCRIBED_MEMBERS = {
+    "Gate": (
+        "id phase title section stop short_title scope drill needs_authorization attested creates "
+        "depends_on blocks_next_phase about_cluster deviation requires queries reads"
+    ),
+    "Context": (
+        "cluster check now wait limits query record warn isolate for_each_node evaluate require "
+        "require_eventually"
+    ),
+    "HealthContext": (
+        "includes leave_out applies measure_growth exchange_sample measure_duration require"
+    ),
+    "Cluster": (
+        "name versions bastion nodes network keepalived limits images names has admin_host "
+        "api_endpoint etcd_nodes api_servers control_planes workers first_control_plane node"
+    ),
+    "Node": "name address role data_dir runs_etcd runs_api_server ip_addresses",
+    "HostCommand": "host command limit secret stdin is_literal",
+    "Finding": (
+        "observed where expected hint cause code details level urgency diagnose fix symptom_of "
+        "namespace notify suspects copy_with id"
+    ),
+    "Sandbox": (
+        "namespace build_server_pod_spec build_idle_pod_spec start create wait_until_ready "
+        "adopt_namespaces"
+    ),
+    "CommandDrill": "context node fault_command undo_command probe hold timeout",
+    "DrillContext": (
+        "cluster run gate add_note record_fact or_placeholder read_stdout evaluate require "
+        "wait_until_passes pause require_throughout change"
+    ),
+    "Undo": "node command effect after run gate command_timeout retry_interval stops_steps",
+    "AvailabilityMonitor": "sampling require_stable_baseline mark stop_and_measure",
+}
+"""The members that authors of tests need. Other classes have all their members described."""
 _SUPPORTING_TYPES_HEADER = """\
 ## Supporting types
 
-The signatures above mention these types, so `api` exports them for annotations and arguments.
-Their docstrings describe their members. Any further types that those mention are internal.
+`api` also exports the types that its signatures mention, so that you can use them in annotations
+and arguments. `help()` describes each of them. Any further types that they mention are internal.
 """
 _ATTRIBUTES = re.compile(r"\n\nAttributes:(?:\n .*)+")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -61,8 +98,8 @@ def render() -> str:
     for title, names in SECTIONS.items():
         parts.append(f"## {title}\n")
         parts += (f"### `{name}`\n\n{_describe(name)}\n" for name in names.split())
-    items = [f"- `{name}`: {_summarize(name)}\n" for name in list_supporting_types()]
-    return "\n".join([*parts, _SUPPORTING_TYPES_HEADER, "".join(items)])
+    supporting_types = _format_names(list_supporting_types())
+    return "\n".join([*parts, _SUPPORTING_TYPES_HEADER, f"{supporting_types}\n"])
 
 
 def list_described_names() -> list[str]:
@@ -85,11 +122,8 @@ def locate(module: str, name: str) -> tuple[str, str] | None:
     return (module, name) if name in map(get_name, parse_module(module)) else None
 
 
-def _summarize(name: str) -> str:
-    """Return the first line of a type's docstring, or else the definition of the alias."""
-    module, original_name = locate(api.__name__, name)
-    node, docstring = find_definition(parse_module(module), original_name)
-    return docstring.partition("\n")[0] or f"`{ast.unparse(node.value)}`"
+def _format_names(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
 
 
 def _describe(name: str) -> str:
@@ -101,9 +135,24 @@ def _describe(name: str) -> str:
     docstring = docstring or inspect.getdoc(value) or ""
     parts.append(_to_markdown(_ATTRIBUTES.sub("", docstring)))
     if isinstance(node, ast.ClassDef):
-        members = dict(member for cls in value.__mro__[::-1] for member in _list_members(cls))
-        parts.append("\n".join(members.values()))
+        parts += _render_members(value)
     return "\n\n".join(filter(None, parts))
+
+
+def _render_members(cls: type) -> Iterator[str]:
+    """Yield the paragraphs about a class's members, without those that a described base has."""
+    bases = [base for base in cls.__mro__[1:] if base.__name__ in list_described_names()]
+    inherited = bases[0].__mro__ if bases else ()
+    members = {}
+    for owner in reversed(cls.__mro__):
+        if owner not in inherited:
+            members.update(_list_members(owner))
+    described = _DESCRIBED_MEMBERS.get(cls.__name__, "").split() or list(members)
+    if bases:
+        yield f"It extends [`{bases[0].__name__}`](#{bases[0].__name__.lower()})."
+    yield "\n".join(members[name] for name in described)
+    if others := [name for name in members if name not in described and name[0] != "_"]:
+        yield f"Other members: {_format_names(others)}."
 
 
 def _list_members(cls: type) -> Iterator[tuple[str, str]]:

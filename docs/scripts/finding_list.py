@@ -1,45 +1,146 @@
 """Generates docs/findings.md from the catalogue of findings; run it with `make docs`."""
 
+import re
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from rke2_acceptance.cluster.inventory.health_checks import CHECKS
-from rke2_acceptance.cluster.inventory.limits import Limits
-from rke2_acceptance.common.findings.catalog import CatalogEntry, list_codes, load_catalog
-from rke2_acceptance.operations.preflight.catalog import load_preflight_catalog
+from docs.scripts.markdown import format_sentence, format_table
+from rke2_acceptance.components.nodes.start_rules.host_rules import HOST_RULES
+from rke2_acceptance.findings.catalog import (
+    DEFAULT_LIMIT,
+    CatalogEntry,
+    list_codes,
+    load_catalog,
+)
+from rke2_acceptance.inventory.health_checks import CHECKS, Check
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.queries.findings import Level
 
 TARGET = Path(__file__).parents[1] / "findings.md"
+_HEALTH_TESTS = Path(__file__).parents[2] / "tests" / "health" / "test_health.py"
 _PAGE_HEADER = """\
+<!-- `make docs` generates this page with docs/scripts/finding_list.py. -->
+
 # Findings
 
-Look up the code of a card here, or run `rke2-acceptance explain H11.memory`.
-`make docs` generates this page from the catalogue of findings, with the default
-[limits](limits.md). [Health](health.md#the-checks) has an index of its checks.
+Each card has a code, such as `H11.memory`. This page says what the code means and how to repair
+the problem. `rke2-acceptance explain H11.memory` prints the same.
+
+- A finding that is marked **warning** never fails its check. One that is marked **UNKNOWN** means
+  that the check could not decide.
+- A finding without a *limit* is reported whenever the suite observes the problem.
+- The limits on this page are the defaults. To change one, set the key that follows it in the
+  inventory's [`limits`](limits.md).
+
+The findings of the [health checks](#the-health-checks) come first. Those of
+[preflight](#preflight), [the host rules](#host-rules), [the network test](#the-network-test) and
+[`backup verify`](#the-verification-of-a-backup) follow.
 """
+_HOST_RULES_HEADER = """\
+## Host rules
+
+These rules say whether a host can run RKE2. `preflight` applies them before RKE2's first start.
+Upgrades, maintenance and restores apply some of them to running nodes, where a rule fails only if
+RKE2 would certainly not start again.
+
+A rule that can fail only warns if RKE2 may work despite the problem. For example, a missing default
+route is only a warning if `node-ip` is set. If the suite cannot read what a rule needs, it reports
+the rule as not checked, which does not stop a roll.
+
+Swap, forwarding that is currently off, and kernel modules that are merely not loaded are not
+reported, because RKE2 copes with them. Neither is fapolicyd, for which RKE2's installer adds the
+exceptions.
+"""
+HOST_RULE_HEADINGS = {
+    (Level.FAIL, Level.FAIL): "Rules that fail on new hosts and on running nodes",
+    (Level.FAIL, Level.WARN): "Rules that fail on new hosts, and warn on running nodes",
+    (Level.FAIL, None): "Rules that fail, and apply only to new hosts",
+    (Level.WARN, Level.WARN): "Rules that warn on new hosts and on running nodes",
+    (Level.WARN, None): "Rules that warn, and apply only to new hosts",
+}
+"""The heading for the levels of a rule before the first start and on a running node."""
+_MARKS = {
+    DEFAULT_LIMIT: "",
+    "There is no threshold.": "",
+    "There is no threshold, and it only warns.": " (**warning**)",
+    "It only warns.": " (**warning**)",
+    "There is no threshold: the result is UNKNOWN.": " (**UNKNOWN**)",
+}
+"""The limits that the page's introduction explains, and the marks that stand for them."""
+_MAX_REPEATED_WORDS = 12
+"""A longer text is printed only once. For a shorter one, a reference would save nothing."""
+_DURATIONS = {"900 s": "15 minutes", "3600 s": "one hour", "86400 s": "24 hours"}
 
 
 def render() -> str:
     """Return the page, with a section for each health check and each other kind of run."""
-    sections = {f"{check.id} {check.name}": list_codes(check.id) for check in CHECKS}
-    sections["Any health check"] = [code for code in load_catalog() if "." not in code]
-    preflight = load_preflight_catalog()
-    entries = {**load_catalog(), **preflight}
-    sections["Preflight"] = list(preflight)
-    sections["The network test"] = list_codes("network")
-    sections["The verification of a backup"] = list_codes("backup")
-    return _PAGE_HEADER + "".join(
-        f"\n## {title}\n" + "".join(_format_entry(code, entries[code]) for code in codes)
-        for title, codes in sections.items()
-    )
+    first_codes: dict[str, str] = {}
+    blocks = [_PAGE_HEADER, "## The health checks\n", _format_index()]
+    for check in CHECKS:
+        blocks += _render_section(f"{check.id} {check.name}", check.codes, first_codes)
+    shared_codes = [code for code in load_catalog() if "." not in code]
+    blocks += _render_section("Any health check", shared_codes, first_codes)
+    blocks += _render_section("Preflight", list_codes("preflight"), first_codes)
+    blocks += _render_host_rules()
+    blocks += _render_section("The network test", list_codes("network"), first_codes)
+    blocks += _render_section("The verification of a backup", list_codes("backup"), first_codes)
+    return "\n".join(blocks)
 
 
-def _format_entry(code: str, entry: CatalogEntry) -> str:
-    """Return the meaning, the limit and the repair of a finding."""
-    keys = "".join(f" (`limits.{name}`)" for name in entry.limit_names)
-    return (
-        f"\n**`{code}`**: {entry.meaning}\n\n"
-        f"- Limit: {entry.format_limit(Limits())}{keys}\n"
-        f"- Repair: {entry.repair}\n"
-    )
+def format_anchor(check: Check) -> str:
+    """Return the anchor of a health check's section."""
+    return f"#{check.id.lower()}-{check.name}"
+
+
+def _format_index() -> str:
+    """Return a table of the health checks, with the first line of each test's docstring."""
+    source = _HEALTH_TESTS.read_text("utf-8")
+    claims = dict(re.findall(r'(?s)@check\("(H\d+)"\).*?"""(.+?)(?:"""|\n)', source))
+    rows = [
+        (f"[{check.id} {check.name}]({format_anchor(check)})", claims[check.id]) for check in CHECKS
+    ]
+    return format_table(("Check", "What a PASS means"), rows)
+
+
+def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str]) -> Iterator[str]:
+    """Yield the heading and the entries of a section.
+
+    Args:
+        title: The heading.
+        codes: The codes of its findings.
+        first_codes: For each limit and repair that the page already has, the code that has it.
+    """
+    yield f"## {title}\n"
+    for code in codes:
+        entry = load_catalog()[code]
+        texts = {} if entry.limit in _MARKS else {"Limit": _format_limit(entry)}
+        texts["Repair"] = entry.repair
+        for label, text in texts.items():
+            first_code = first_codes.setdefault(text, code)
+            if first_code != code and len(text.split()) > _MAX_REPEATED_WORDS:
+                texts[label] = f"See `{first_code}`."
+        items = "".join(f"- {label}: {text}\n" for label, text in texts.items())
+        yield f"**`{code}`**{_MARKS.get(entry.limit, '')}: {entry.meaning}\n\n{items}"
+
+
+def _render_host_rules() -> Iterator[str]:
+    """Yield the section of the host rules, which groups them by their levels."""
+    yield _HOST_RULES_HEADER
+    for levels, heading in HOST_RULE_HEADINGS.items():
+        yield f"### {heading}\n"
+        for code, rule in HOST_RULES.items():
+            if (rule.before_start, rule.running) == levels:
+                meaning = format_sentence(rule.summary)
+                yield f"**`preflight.{code}`**: {meaning}\n\n- Repair: {rule.repair}\n"
+
+
+def _format_limit(entry: CatalogEntry) -> str:
+    """Return the default limit, with long durations in larger units, followed by its keys."""
+    text = entry.format_limit(Limits())
+    for seconds, duration in _DURATIONS.items():
+        text = re.sub(rf"\b{seconds}\b", duration, text)
+    keys = ", ".join(f"`{name}`" for name in entry.limit_names)
+    return f"{text} ({keys})" if keys else text
 
 
 if __name__ == "__main__":

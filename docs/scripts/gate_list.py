@@ -1,9 +1,11 @@
-"""Generates docs/runbook/gates.md from the tables of gates; run it with `make docs`."""
+"""Generates docs/gates.md from the gates of the runbook and of rolls; run it with `make docs`."""
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-from rke2_acceptance.procedures.gates import (
+from docs.scripts.markdown import format_sentence, format_table
+from rke2_acceptance.gates import (
     GATES,
     Gate,
     GateScope,
@@ -12,78 +14,160 @@ from rke2_acceptance.procedures.gates import (
     list_phase_prerequisites,
     select_procedure,
 )
+from rke2_acceptance.procedure.repeatable import RepeatableStep
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import load_procedure
 
-TARGET = Path(__file__).parents[1] / "runbook" / "gates.md"
+TARGET = Path(__file__).parents[1] / "gates.md"
 _PAGE_HEADER = """\
-# The gates
+<!-- `make docs` generates this page with docs/scripts/gate_list.py. -->
 
-`make docs` generates this page from `rke2_acceptance/procedures/runbook/`.
-The report of a failed gate quotes
-its STOP clause. Upgrades and maintenance have
-[their own gates](../upgrade-reference.md#gates-of-a-roll).
+# Gates
 
-A gate is read-only unless it has one of these marks:
-
-- **drill**, **authorized**: it needs `--authorize=NAME`.
-- **creates**: it creates temporary objects and deletes them. `-m "not creates"` skips these gates.
-- **attested**: a person signs it off with `--attest=GATE=TEXT --operator=NAME`.
-- **CLEANUP STOP**: it can order a [CLEANUP STOP](../troubleshooting.md#cleanup-stop).
-
-## Order
-
-Gates run in the order of this page. A gate is BLOCKED until its prerequisites are satisfied, in
-this run or [in the log](verdicts.md). `--with-prerequisites` adds them to
-the run, except for drills. Once workers have joined, phase 0 blocks nothing.
-
-`-m destructive` also selects phase F6. Verdicts of P1 to P4 from an earlier run never count.
-Before a server is stopped, P1 and P3 are checked again if they are older than their
-[limits](../limits.md).
+This page lists the [gates of the runbook](#gates-of-the-runbook), with which you bring up a
+cluster, and the [gates of a roll](#gates-of-a-roll), which is an upgrade or a maintenance.
+To learn what one gate checks and what to do if it fails, run `rke2-acceptance explain C.1`.
 
 ## Gates that are left out
 
-A gate needs the [parts](../inventory.md#parts) that its phase and its row name.
-On a cluster without one of
-them, the gate is left out: it gets no verdict, and the gates that depend on it wait for its own
-prerequisites instead. The console, `--plan`, the reports, `status`, `log dod` and
-`list --inventory=FILE` give the reason. A run is refused with exit status 4 if none of its gates
-applies.
+Some gates need a *part* that not every cluster has, such as keepalived or Cilium. The
+[inventory](inventory.md) lists your cluster's parts. If a part is missing, its gates are left out.
+They get no verdict, and the run says why. For example, C.3 is left out on a cluster without
+keepalived. A gate that would wait for C.3 then waits only for the gates that C.3 waits for.
+If all the gates that you selected are left out, the run exits 4.
 
-Removing a part does not hide a FAIL. Every later run of gates and `status` warn about it, the log
-records a deviation, and the Definition of Done stays incomplete until that gate passes.
+Removing a part from the inventory does not hide a failed gate. Later runs and `status` warn about
+the failure, and the Definition of Done stays incomplete until the gate passes.
 
-Without the part `runbook-site`, only phases C, D2 and W remain, with titles that fit any cluster:
+The part `runbook-site` stands for the site for which the runbook was written. A cluster without
+this part has only the phases C, D2 and W, and these rules apply:
 
-- They run in any order and need no adoption.
-- A drill's read-only prerequisites are added to its run: C.1 to C.4 for C.5 and C.6, and D2.nodes
-  and D2.coredns for W-1 and W-2. If you select tests by path, include theirs or run them first.
-- C.3 runs on the servers that have an API server.
-- A drill that is not safe on the cluster, such as stopping its only server, is left out too. Naming
-  it with `--gate` is refused with the reason.
+- You can run the phases in any order, and you need not adopt the cluster first.
+- Selecting a drill also runs the read-only gates that it waits for. For C.5 and C.6, those are C.1
+  to C.4. For W-1 and W-2, they are D2.nodes and D2.coredns. If you select a drill by the path of
+  its test, select those gates too.
+- C.3 runs only on the servers that have an API server.
+- A drill that is not safe on your cluster is left out. For example, C.6 never stops a cluster's
+  only server.
+
+## Gates of the runbook
+
+The gates run in the order of this page. A gate is BLOCKED until the gates that it waits for have
+passed, in the same run or in an earlier one. `--with-prerequisites` adds those gates to the run,
+but never adds a drill. Once the agents have joined, no gate waits for phase 0 any longer.
+
+The runbook calls a server a *control plane*, and an agent a *worker*. The tables use its words.
+
+| Mark | Meaning |
+|---|---|
+| No mark | The gate only reads. |
+| **drill** | The gate disrupts the cluster, and needs `--authorize=NAME`. |
+| **authorized** | The gate is a preparation for a drill, and also needs `--authorize=NAME`. |
+| **creates** | The gate creates temporary objects and deletes them. `-m "not creates"` skips it. |
+| **attested** | A person signs off with `--attest=GATE=TEXT --operator=NAME`. |
+| **measured or attested** | A person signs off on whatever the suite cannot measure. |
+| **may be deferred** | The verdict is DEFERRED while the cluster is not ready for this gate. |
+| **per node** | The gate has one verdict for each node. |
+| **CLEANUP STOP** | The gate can find a Secret in plaintext, which you must \
+[clean up](failed-drill.md). |
+"""
+_PHASE_NOTES = {
+    Phase.F6: """\
+`-m destructive` selects this phase too. P1 to P4 must pass in the same run as the drills. Before a
+drill stops a server, it repeats P1 and P3 if they are older than the [limits](limits.md)
+`p1_max_age` and `p3_max_age`.
+"""
+}
+_ROLL_HEADER = """\
+## Gates of a roll
+
+An [upgrade](upgrades.md) and a [maintenance](maintenance.md) have the same four steps. A gate
+applies to every kind of roll unless its row names the kinds. A gate that does not apply to a node,
+such as `node.etcd` on an agent, is left out.
+
+If a gate is marked **acceptable**, you can continue despite its failure, for example with
+`--accept='before.snapshot-copy: copies go to tape'`.
+
+Each step begins with a gate that the tables omit, such as `next.state`. It checks that the roll
+can be read, belongs to this cluster, and allows the step now. A gate such as `next.record` appears
+only if the step could not store its result on the cluster.
+"""
+_STEP_NOTES = {
+    "before": """\
+- `before.removed-apis` sees only the requests that each API server has received since it started.
+- `before.budgets`, `before.room` and `next.budgets` apply only to nodes that will be drained,
+  either because you passed `--drain` or because their Plan drains them.
+- If a node is down, accept `before.disk` for that node by its name, as in
+  `--accept='before.disk=agent-1: away for repair'`.
+""",
+    "next": """\
+Once all servers are upgraded, `next.addons` also requires that RKE2's charts are installed.
+""",
+    "node": """\
+`node.version` compares the whole version, including a suffix such as `rke2r1`. `node.static-pods`
+compares both the manifest and the image of each pod.
+""",
+    "after": """\
+- `after.charts` requires that each Helm release is `deployed`, and that each changed chart was
+  installed by a Job that ran during this roll.
+- `after.labels` only warns if a label has moved to another node.
+""",
+}
+_DEVIATIONS_HEADER = """\
+## Where a gate differs from the runbook
+
+Some of the runbook's commands do not work as written, or prove too little. Read this section if
+you compare a gate's evidence with the runbook's text.
 """
 
 
 def render() -> str:
-    """Return the Markdown text of the page for the current table of gates."""
-    lines = [_PAGE_HEADER, *(line for phase in Phase for line in _render_phase(phase))]
-    lines.append("## Where a gate differs from the runbook\n")
-    for deviation in dict.fromkeys(gate.deviation for gate in GATES if gate.deviation):
-        ids = [gate.id for gate in GATES if gate.deviation == deviation]
-        lines.append(f"- {_format_gate_ids(ids)}: {deviation}.")
-    return "\n".join(lines) + "\n"
+    """Return the whole page."""
+    blocks = [_PAGE_HEADER]
+    for phase in Phase:
+        blocks += _render_phase(phase)
+    blocks.append(_ROLL_HEADER)
+    for step in load_procedure().steps:
+        blocks += _render_step(step)
+    blocks += [_DEVIATIONS_HEADER, _format_deviations()]
+    return "\n".join(blocks)
 
 
 def _render_phase(phase: Phase) -> Iterator[str]:
-    yield f"## Phase {phase.value} (`-m {phase.marker}`)\n"
-    if needed := list_phase_prerequisites(phase):
-        yield f"Needs {_format_gate_ids([gate.id for gate in needed])}.\n"
+    """Yield the heading, the introduction and the table of a phase."""
+    yield f"### Phase {phase.value} (`-m {phase.marker}`)\n"
+    sentences = []
+    if prerequisites := list_phase_prerequisites(phase):
+        gate_ids = _format_gate_ids([gate.id for gate in prerequisites])
+        sentences.append(f"This phase waits for {gate_ids}.")
     if parts := select_procedure().step_requirements.get(phase):
-        yield f"Parts: {', '.join(sorted(parts))}.\n"
-    yield "| gate | claim | also needs | parts |\n|---|---|---|---|"
-    yield from map(_render_row, list_phase_gates(phase))
-    yield ""
+        names = " and ".join(f"`{part}`" for part in sorted(parts))
+        sentences.append(f"Its gates need {names}.")
+    yield " ".join(sentences) + "\n"
+    if phase in _PHASE_NOTES:
+        yield _PHASE_NOTES[phase]
+    rows = [
+        (gate.id, _format_claim(gate), _format_gate_ids(gate.depends_on), _format_parts(gate))
+        for gate in list_phase_gates(phase)
+    ]
+    yield format_table(("Gate", "A PASS means that", "Also waits for", "Parts"), rows)
 
 
-def _render_row(gate: Gate) -> str:
+def _render_step(step: RepeatableStep) -> Iterator[str]:
+    """Yield the heading, the table and the notes of a roll's step."""
+    yield f"### `{step.name}`: {step.title}\n"
+    rows = []
+    for declared in step.list_gates():
+        gate = declared.gate
+        mark = " (**acceptable**)" if declared.acceptable else ""
+        kinds = _format_kinds(declared.kinds)
+        rows.append((gate.id, gate.title + mark, kinds, _format_parts(gate)))
+    yield format_table(("Gate", "What a PASS means", "Kinds", "Parts"), rows)
+    yield _STEP_NOTES[step.name]
+
+
+def _format_claim(gate: Gate) -> str:
+    """Return the title of a runbook's gate, followed by its marks."""
     marks = {
         "drill": gate.drill,
         "authorized": gate.needs_authorization and not gate.drill,
@@ -95,9 +179,19 @@ def _render_row(gate: Gate) -> str:
         "per node": gate.scope is not GateScope.CLUSTER,
     }
     marked = ", ".join(mark for mark, applies in marks.items() if applies)
-    claim = gate.title.replace("|", r"\|") + (marked and f" (**{marked}**)")
-    parts = ", ".join(sorted(gate.requires))
-    return f"| {gate.id} | {claim} | {_format_gate_ids(gate.depends_on)} | {parts} |"
+    return f"{gate.title} (**{marked}**)" if marked else gate.title
+
+
+def _format_parts(gate: Gate) -> str:
+    return ", ".join(sorted(gate.requires))
+
+
+def _format_kinds(kinds: Collection[str]) -> str:
+    """List the kinds of roll, or name the only one that is missing."""
+    missing = [kind for kind in RollKind if kind not in kinds]
+    if len(missing) == 1:
+        return f"all except {missing[0]}"
+    return ", ".join(kind for kind in RollKind if kind in kinds)
 
 
 def _format_gate_ids(ids: Sequence[str]) -> str:
@@ -106,6 +200,24 @@ def _format_gate_ids(ids: Sequence[str]) -> str:
         if list(ids) == [gate.id for gate in list_phase_gates(phase)]:
             return f"all of phase {phase.value}"
     return ", ".join(ids)
+
+
+def _format_deviations() -> str:
+    """Return a list that has each statement of the deviations once, under all gates that share it.
+
+    Semicolons separate the statements of a gate's `deviation`.
+    """
+    gates_by_statement = defaultdict(list)
+    for gate in GATES:
+        for statement in gate.deviation.split("; ") if gate.deviation else ():
+            gates_by_statement[statement].append(gate.id)
+    sentences_by_gates = defaultdict(list)
+    for statement, gate_ids in gates_by_statement.items():
+        sentences_by_gates[_format_gate_ids(gate_ids)].append(format_sentence(statement))
+    return "".join(
+        f"- **{gate_ids}:** {' '.join(sentences)}\n"
+        for gate_ids, sentences in sentences_by_gates.items()
+    )
 
 
 if __name__ == "__main__":

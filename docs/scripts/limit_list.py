@@ -5,33 +5,65 @@ import re
 from dataclasses import fields
 from pathlib import Path
 
-from rke2_acceptance.cluster.inventory.limits import Limits
+from docs.scripts.markdown import format_sentence, format_table
+from rke2_acceptance.inventory.limits import Limits
 
 TARGET = Path(__file__).parents[1] / "limits.md"
 _PAGE_HEADER = """\
+<!-- `make docs` generates this page with docs/scripts/limit_list.py. -->
+
 # Limits
 
-`make docs` generates this page from the limits in `rke2_acceptance/cluster/inventory/`.
+Every timeout and threshold has a key, which you can set in the inventory. A message about a timeout
+names its key. For example, this gives slow hosts 30 seconds for each command:
 
-Times are in seconds. Change a limit in the inventory, as in `limits: {command: 30}`.
-A default is the suite's own choice unless its row names the
-[built-in runbook or its handbook](runbook/README.md).
+```yaml
+limits: {command: 30}
+```
 
-| limit | default | meaning |
-|---|---|---|
+Times are in seconds, unless the key's name has another unit. A default that comes from the
+[runbook or its handbook](runbook/phases.md) names that source.
 """
-_SOURCE_PREFIX = re.compile(r"^(Suite|Design|gates\.md)[^:]*: ")
+_SECTIONS = {
+    "connect": "Connections and commands",
+    "vip_settle": "The VIP and outage drills",
+    "authorization_window": "Authorization and the restore drill",
+    "cilium_status": "Agents, Cilium and test pods",
+    "network_pod_ready": "The network test",
+    "drain": "The drain and reboot drills",
+    "encryption_settles": "Encryption, Ceph and Argo CD",
+    "roll_node": "Upgrades and maintenance",
+    "certificate_fail_days": "Health of certificates, etcd and hosts",
+    "transition": "Health of workloads and Kubernetes",
+    "pod_addresses_used_percent": "Health of Cilium and Argo CD",
+}
+"""The title of each section, by the limit with which it starts."""
+_OWN_DEFAULT = re.compile(r"^(Suite|Health): ")
+_RUNBOOK_DEFAULT = re.compile(r"^((?:Runbook|Handbook)[^:]*): (.*)")
 
 
 def render() -> str:
     """Return the page, with a row for the default and the docstring of each limit."""
     source = "".join(map(inspect.getsource, Limits.__mro__[:-1]))
     docstrings = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', source))
-    rows = []
+    sections: dict[str, list[tuple[str, str, str]]] = {}
     for limit in sorted(fields(Limits), key=lambda field: field.kw_only is True):
-        meaning = _SOURCE_PREFIX.sub("", " ".join(docstrings[limit.name].split()))
-        rows.append(f"| `{limit.name}` | {str(limit.default).removesuffix('.0')} | {meaning} |\n")
-    return _PAGE_HEADER + "".join(rows)
+        if limit.name in _SECTIONS:
+            rows = sections.setdefault(_SECTIONS[limit.name], [])
+        default = str(limit.default).removesuffix(".0")
+        rows.append((f"`{limit.name}`", default, _format_meaning(docstrings[limit.name])))
+    blocks = [_PAGE_HEADER]
+    for title, rows in sections.items():
+        blocks += [f"## {title}\n", format_table(("Key", "Default", "Meaning"), rows)]
+    return "\n".join(blocks)
+
+
+def _format_meaning(docstring: str) -> str:
+    """Return a limit's docstring on one line. If the runbook gives the default, that comes last."""
+    text = _OWN_DEFAULT.sub("", " ".join(docstring.split()))
+    if match := _RUNBOOK_DEFAULT.match(text):
+        return f"{match[2]} ({match[1]})"
+    return format_sentence(text)
 
 
 if __name__ == "__main__":

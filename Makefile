@@ -87,7 +87,7 @@ docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and 
 	@.ci/step 'docs/limits.md' $(python) -m docs.scripts.limit_list
 	@.ci/step 'docs/findings.md' $(python) -m docs.scripts.finding_list
 	@.ci/step 'docs/alerts.md' $(python) -m docs.scripts.alert_list
-	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.inventory.schema.json_schema
+	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.cluster.inventory.schema.json_schema
 	@.ci/step 'transcripts from the lab' $(python) -m docs.scripts.transcripts
 
 # Every build starts afresh, because Sphinx would not check the links of unchanged pages again.

@@ -6,7 +6,7 @@ import yaml
 
 from docs.scripts.finding_list import format_anchor
 from docs.scripts.markdown import format_table
-from rke2_acceptance.inventory.health_checks import CHECKS
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 
 TARGET = Path(__file__).parents[1] / "alerts.md"
 _PAGE_HEADER = """\

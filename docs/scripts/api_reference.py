@@ -21,7 +21,7 @@ release to release. **Every other module is internal** and may change.
 `pytest --lab --fixtures` describes the fixtures.
 
 Some classes have members that mainly the suite itself uses. This page only names those members,
-and Python's `help()` describes them.
+and the docstrings in the source describe them.
 """
 SECTIONS = {
     "Declaring gates and checks": (
@@ -85,7 +85,7 @@ _SUPPORTING_TYPES_HEADER = """\
 ## Supporting types
 
 `api` also exports the types that its signatures mention, so that you can use them in annotations
-and arguments. `help()` describes each of them. Any further types that they mention are internal.
+and arguments. Their docstrings describe them. Any further types that they mention are internal.
 """
 _ATTRIBUTES = re.compile(r"\n\nAttributes:(?:\n .*)+")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -146,7 +146,7 @@ def _render_members(cls: type) -> Iterator[str]:
     members = {}
     for owner in reversed(cls.__mro__):
         if owner not in inherited:
-            members.update(_list_members(owner))
+            members.update(list_members(owner))
     described = _DESCRIBED_MEMBERS.get(cls.__name__, "").split() or list(members)
     if bases:
         yield f"It extends [`{bases[0].__name__}`](#{bases[0].__name__.lower()})."
@@ -155,7 +155,7 @@ def _render_members(cls: type) -> Iterator[str]:
         yield f"Other members: {_format_names(others)}."
 
 
-def _list_members(cls: type) -> Iterator[tuple[str, str]]:
+def list_members(cls: type) -> Iterator[tuple[str, str]]:
     """Yield the name and a list item for each public field and method that the class defines."""
     if not cls.__module__.startswith("rke2_acceptance."):
         return

@@ -5,16 +5,16 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from docs.scripts.markdown import format_sentence, format_table
-from rke2_acceptance.components.nodes.start_rules.host_rules import HOST_RULES
-from rke2_acceptance.findings.catalog import (
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS, Check
+from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.cluster.queries.findings import Level
+from rke2_acceptance.common.findings.catalog import (
     DEFAULT_LIMIT,
     CatalogEntry,
     list_codes,
     load_catalog,
 )
-from rke2_acceptance.inventory.health_checks import CHECKS, Check
-from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.queries.findings import Level
+from rke2_acceptance.components.nodes.start_rules.host_rules import HOST_RULES
 
 TARGET = Path(__file__).parents[1] / "findings.md"
 _HEALTH_TESTS = Path(__file__).parents[2] / "tests" / "health" / "test_health.py"
@@ -23,14 +23,14 @@ _PAGE_HEADER = """\
 
 # Findings
 
-Each card has a code, such as `H11.memory`. This page says what the code means and how to repair
-the problem. `rke2-acceptance explain H11.memory` prints the same.
+A finding has a code, such as `H11.memory`, which its card shows. This page says what each code
+means and how to repair the problem. `rke2-acceptance explain H11.memory` prints the same.
 
-- A finding that is marked **warning** never fails its check. One that is marked **UNKNOWN** means
-  that the check could not decide.
+- A finding that is marked **warning** does not fail its check. The mark **UNKNOWN** means that the
+  check could not decide.
 - A finding without a *limit* is reported whenever the suite observes the problem.
-- The limits on this page are the defaults. To change one, set the key that follows it in the
-  inventory's [`limits`](limits.md).
+- The limits on this page are the defaults. To change one, take the key in parentheses, and set it
+  in the inventory's [`limits`](limits.md).
 
 The findings of the [health checks](#the-health-checks) come first. Those of
 [preflight](#preflight), [the host rules](#host-rules), [the network test](#the-network-test) and
@@ -43,9 +43,9 @@ These rules say whether a host can run RKE2. `preflight` applies them before RKE
 Upgrades, maintenance and restores apply some of them to running nodes, where a rule fails only if
 RKE2 would certainly not start again.
 
-A rule that can fail only warns if RKE2 may work despite the problem. For example, a missing default
-route is only a warning if `node-ip` is set. If the suite cannot read what a rule needs, it reports
-the rule as not checked, which does not stop a roll.
+Some rules warn instead of failing if RKE2 may work despite the problem. For example, a missing
+default route is only a warning if `node-ip` is set. If the suite cannot read what a rule needs, it
+reports the rule as not checked, which does not stop a roll.
 
 Swap, forwarding that is currently off, and kernel modules that are merely not loaded are not
 reported, because RKE2 copes with them. Neither is fapolicyd, for which RKE2's installer adds the
@@ -118,7 +118,7 @@ def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str
         for label, text in texts.items():
             first_code = first_codes.setdefault(text, code)
             if first_code != code and len(text.split()) > _MAX_REPEATED_WORDS:
-                texts[label] = f"See `{first_code}`."
+                texts[label] = f"The same as for `{first_code}`."
         items = "".join(f"- {label}: {text}\n" for label, text in texts.items())
         yield f"**`{code}`**{_MARKS.get(entry.limit, '')}: {entry.meaning}\n\n{items}"
 

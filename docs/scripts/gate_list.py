@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from docs.scripts.markdown import format_sentence, format_table
-from rke2_acceptance.gates import (
+from rke2_acceptance.procedures.gates import (
     GATES,
     Gate,
     GateScope,
@@ -14,8 +14,8 @@ from rke2_acceptance.gates import (
     list_phase_prerequisites,
     select_procedure,
 )
-from rke2_acceptance.procedure.repeatable import RepeatableStep
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.procedures.model.repeatable import RepeatableStep
+from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import load_procedure
 
 TARGET = Path(__file__).parents[1] / "gates.md"
@@ -141,8 +141,8 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         gate_ids = _format_gate_ids([gate.id for gate in prerequisites])
         sentences.append(f"This phase waits for {gate_ids}.")
     if parts := select_procedure().step_requirements.get(phase):
-        names = " and ".join(f"`{part}`" for part in sorted(parts))
-        sentences.append(f"Its gates need {names}.")
+        names = " and ".join(f"the part `{part}`" for part in sorted(parts))
+        sentences.append(f"Every gate of this phase needs {names}.")
     yield " ".join(sentences) + "\n"
     if phase in _PHASE_NOTES:
         yield _PHASE_NOTES[phase]
@@ -150,7 +150,7 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         (gate.id, _format_claim(gate), _format_gate_ids(gate.depends_on), _format_parts(gate))
         for gate in list_phase_gates(phase)
     ]
-    yield format_table(("Gate", "A PASS means that", "Also waits for", "Parts"), rows)
+    yield format_table(("Gate", "What a PASS means", "Also waits for", "Parts"), rows)
 
 
 def _render_step(step: RepeatableStep) -> Iterator[str]:

@@ -5,8 +5,8 @@ import re
 from dataclasses import fields
 from pathlib import Path
 
-from docs.scripts.markdown import format_sentence, format_table
-from rke2_acceptance.inventory.limits import Limits
+from docs.scripts.markdown import format_table
+from rke2_acceptance.cluster.inventory.limits import Limits
 
 TARGET = Path(__file__).parents[1] / "limits.md"
 _PAGE_HEADER = """\
@@ -38,7 +38,6 @@ _SECTIONS = {
     "pod_addresses_used_percent": "Health of Cilium and Argo CD",
 }
 """The title of each section, by the limit with which it starts."""
-_OWN_DEFAULT = re.compile(r"^(Suite|Health): ")
 _RUNBOOK_DEFAULT = re.compile(r"^((?:Runbook|Handbook)[^:]*): (.*)")
 
 
@@ -60,10 +59,10 @@ def render() -> str:
 
 def _format_meaning(docstring: str) -> str:
     """Return a limit's docstring on one line. If the runbook gives the default, that comes last."""
-    text = _OWN_DEFAULT.sub("", " ".join(docstring.split()))
+    text = " ".join(docstring.split()).removeprefix("Suite: ")
     if match := _RUNBOOK_DEFAULT.match(text):
         return f"{match[2]} ({match[1]})"
-    return format_sentence(text)
+    return text
 
 
 if __name__ == "__main__":

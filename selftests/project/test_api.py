@@ -80,4 +80,8 @@ def test_each_name_and_each_public_method_has_a_docstring(name):
 
 
 def test_every_field_is_described():
-    assert re.findall(r"(?m)^- `[a-z_]+: [^`]*`$", api_reference.render()) == []
+    values = [getattr(api, name) for name in api_reference.list_described_names()]
+    classes = {base for value in values if inspect.isclass(value) for base in value.__mro__}
+    items = [item for cls in classes for _, item in api_reference.list_members(cls)]
+    assert items
+    assert [item for item in items if re.fullmatch(r"- `[a-z_]+: [^`]*`", item)] == []

@@ -6,18 +6,13 @@ import tomllib
 import pytest
 import yaml
 
-from docs.scripts import (
-    alert_list,
-    api_reference,
-    finding_list,
-    gate_list,
-    limit_list,
-    roll_gate_list,
-)
+from docs.scripts import alert_list, api_reference, finding_list, gate_list, limit_list
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS
+from rke2_acceptance.common.findings.catalog import load_catalog
+from rke2_acceptance.operations.preflight.catalog import load_preflight_catalog
 from selftests.project.tree import ROOT, read_inventory_page
 
-GENERATORS = [alert_list, api_reference, finding_list, gate_list, limit_list, roll_gate_list]
+GENERATORS = [alert_list, api_reference, finding_list, gate_list, limit_list]
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 PAGES = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in FILES}
 EXAMPLE = (ROOT / "inventories" / "wetopi.yaml").read_text("utf-8")
@@ -62,14 +57,30 @@ def test_the_table_of_alerts_is_complete():
 
 
 def test_each_health_check_is_in_the_manual():
-    listed = re.findall(r"\[(H\d+) ([\w-]+)\]", PAGES["docs/health.md"])
+    listed = re.findall(r"\[(H\d+) ([\w-]+)\]", PAGES["docs/findings.md"])
     assert sorted(listed) == sorted((check.id, check.name) for check in CHECKS)
 
 
-def test_the_readme_quotes_a_real_gate():
-    (source,) = re.findall(r"(?s)```python\n(.*?)```", PAGES["README.md"])
+def test_the_manual_quotes_a_real_gate():
+    (source,) = re.findall(r"(?s)```python\n(.*?)```", PAGES["docs/development/direct-gates.md"])
     assert source.startswith("@gate(")
     assert source in (ROOT / "tests" / "d" / "test_gates.py").read_text("utf-8")
+
+
+def test_the_reading_paths_name_files_and_their_functions():
+    page = PAGES["docs/development/architecture.md"]
+    rows = re.findall(r"(?m)^\| `(\S+)` \| (.+) \|$", page)
+    assert rows
+    for file, description in rows:
+        directory = ROOT if file.startswith("tests/") else ROOT / "rke2_acceptance"
+        words = set(re.findall(r"\w+", (directory / file).read_text("utf-8")))
+        for name in re.findall(r"`([\w.]+)`", description):
+            assert set(name.split(".")) <= words, f"{file} does not have {name}"
+
+
+def test_the_findings_page_has_every_code_once():
+    codes = re.findall(r"(?m)^\*\*`(\S+)`", PAGES["docs/findings.md"])
+    assert sorted(codes) == sorted(load_catalog().keys() | load_preflight_catalog().keys())
 
 
 def test_decision_numbers_are_unique_and_sorted():

@@ -8,69 +8,69 @@ class NodeLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     certificate_fail_days: float = 30.0
-    """Health: a certificate with fewer days left fails, which leaves time for a planned restart."""
+    """A certificate with fewer days left than this fails, in time for a planned restart."""
     certificate_warn_days: float = 120.0
-    """Health: a certificate warns from this many days left, when a current RKE2 would renew it."""
+    """A certificate with fewer days left than this is a warning. A restart then renews it."""
     ca_fail_days: float = 365.0
-    """Health: a CA with fewer days left fails, because it would cut new certificates short."""
+    """A CA with fewer days left than this fails, because new certificates would expire with it."""
 
     snapshot_grace: float = 3600.0
-    """Health: how many seconds after its scheduled time a snapshot may still be missing."""
+    """How long after its scheduled time a snapshot may still be missing."""
     snapshot_copy_age: float = 86400.0
-    """Health: the maximum age in seconds of the off-node copy, if snapshots are that frequent."""
+    """The maximum age of the off-node copy, unless snapshots are scheduled less often."""
 
     etcd_quota_percent: float = 80.0
-    """Health: the share of its quota at which etcd's database fails; at 100 % writes stop."""
+    """How much of its quota etcd's database may use. At 100 %, writes stop."""
     etcd_in_use_percent: float = 50.0
-    """Health: a database file of which a smaller share is in use is worth defragmenting."""
+    """A database file is reported as fragmented if less than this share of it is in use."""
     etcd_defragment_bytes: int = 100_000_000
-    """Health: fragmentation is ignored while fewer bytes than this are in use."""
+    """A database with less data than this is never reported as fragmented."""
     etcd_slow_percent: float = 1.0
-    """Health: the share of etcd's operations that may exceed a latency limit (99th percentile)."""
+    """The share of etcd's operations that may exceed the latency limits below."""
     etcd_fsync_warn: float = 0.01
-    """Health: the fsync latency in seconds that etcd's hardware guide recommends."""
+    """An fsync that is slower than this is a warning. The default is from etcd's hardware guide."""
     etcd_fsync_fail: float = 0.5
-    """Health: the fsync latency in seconds at which etcd's own alert fires."""
+    """An fsync that is slower than this fails. The default is from etcd's own alert."""
     etcd_commit_fail: float = 0.25
-    """Health: the commit latency in seconds at which etcd's own alert fires."""
+    """A commit that is slower than this fails. The default is from etcd's own alert."""
     etcd_request_warn: float = 0.15
-    """Health: the latency in seconds of requests and peers at which etcd's own alerts fire."""
+    """A request or a round trip that is slower than this is a warning, as in etcd's alerts."""
     etcd_failed_requests_percent: float = 1.0
-    """Health: the share of etcd's requests that may fail, as in etcd's own alert."""
+    """The share of etcd's requests that may fail, as in etcd's own alert."""
     etcd_elections: int = 3
-    """Health: more leader elections than this in 24 hours fail; fewer are a warning."""
+    """More leader elections than this in 24 hours fail. Any election is a warning."""
     etcd_failed_proposals: int = 5
-    """Health: how many proposals may fail in 24 hours; an election loses a few."""
+    """How many of etcd's writes may fail in 24 hours. An election loses a few."""
     etcd_slow_applies: int = 10
-    """Health: how many requests etcd may apply slowly in 24 hours; large lists cause a few."""
+    """How many requests etcd may apply slowly in 24 hours. Large lists cause a few."""
 
     disk_free_percent: float = 10.0
-    """Health: the share of space and of inodes that must be free; the kubelet evicts at 5 %."""
+    """The share of space and of inodes that must be free. The kubelet evicts at 5 %."""
     disk_forecast_percent: float = 40.0
-    """Health: a file system with a larger share free is not reported as filling up."""
+    """A file system with more free space than this is not reported as filling up."""
     forecast: float = 86400.0
-    """Health: a disk or etcd that will be full within this many seconds is a warning."""
+    """A disk or an etcd database that will be full within this time is a warning."""
     memory_available_percent: float = 10.0
-    """Health: the share of memory that must be available; RKE2 sets no eviction threshold."""
+    """The share of memory that must be available. RKE2 sets no eviction threshold."""
     service_restarts: int = 2
-    """Health: how often systemd may restart RKE2 or keepalived in 24 hours."""
+    """How often systemd may restart RKE2 or keepalived in 24 hours."""
     service_total_restarts: int = 20
-    """Health: how many restarts of unknown age a first run allows; joining causes a few."""
+    """How many restarts since the boot the first day's runs allow. Joining causes a few."""
 
     kernel_table_warn_percent: float = 70.0
-    """Health: the used share of conntrack entries, PIDs or file descriptors that is a warning."""
+    """Using more of the conntrack entries, PIDs or file descriptors than this is a warning."""
     kernel_table_fail_percent: float = 90.0
-    """Health: the used share of conntrack entries, PIDs or file descriptors that fails."""
+    """Using more of the conntrack entries, PIDs or file descriptors than this fails."""
     network_errors_percent: float = 1.0
-    """Health: the share of an interface's packets that may have errors, as in node-mixin."""
+    """The share of an interface's packets that may have errors, as in node-mixin."""
     cpu_busy_percent: float = 90.0
-    """Health: the daily average of CPU usage above which a node has no reserve."""
+    """The daily average of CPU usage above which a node has no reserve."""
     load_per_cpu: float = 2.0
-    """Health: the 15-minute load average per CPU above which a node is saturated."""
+    """The 15-minute load average per CPU above which a node is saturated."""
     major_faults_per_second: float = 500.0
-    """Health: the daily average of major page faults above which a node is thrashing."""
+    """The daily average of major page faults above which a node is thrashing."""
     disk_queue_length: float = 10.0
-    """Health: the daily average of queued requests above which a disk is saturated."""
+    """The daily average of queued requests above which a disk is saturated."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,56 +78,58 @@ class ClusterLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     transition: float = 900.0
-    """Health: how long a rollout, a pod's start or a sync may take before it is a finding."""
+    """How long a rollout, a pod's start or a sync may take before it is a finding."""
     pod_restarts: int = 2
-    """Health: restarts of one container in 24 hours that are only a warning; more fail."""
+    """More restarts of one container than this in 24 hours fail. Any restart is a warning."""
     node_flaps: int = 2
-    """Health: how often a node may become Ready again in 24 hours; a reboot does so once."""
+    """How often a node may become Ready again in 24 hours. A reboot counts once."""
     leader_lease_age: float = 15.0
-    """Health: a leader's Lease that is older has expired (Kubernetes' default lease duration)."""
+    """The age at which a leader's Lease counts as expired. This is Kubernetes' default."""
     stuck_deletion: float = 3600.0
-    """Health: a namespace or a released volume that is not deleted by then is a warning."""
+    """A namespace or a released volume whose deletion takes longer than this is a warning."""
     neglected: float = 86400.0
-    """Health: a stuck deletion, or a CronJob whose runs all fail, fails after this long."""
+    """A stuck deletion, or a CronJob whose runs all fail, fails after this long."""
     job_duration: float = 43200.0
-    """Health: a Job without a deadline that runs longer is a warning (KubeJobNotCompleted)."""
+    """A Job without a deadline that runs longer than this is a warning (KubeJobNotCompleted)."""
     volume_free_warning_percent: float = 15.0
-    """Health: less free space or inodes in a volume is a warning (kubernetes-mixin's value)."""
+    """A volume with less free space or inodes than this is a warning, as in kubernetes-mixin."""
     volume_free_percent: float = 3.0
-    """Health: less free space or inodes in a volume fails (kubernetes-mixin's value)."""
+    """A volume with less free space or inodes than this fails, as in kubernetes-mixin."""
     webhook_ca_days: float = 21.0
-    """Health: days that a webhook's CA must have left; cert-manager renews with 30 left.
+    """A webhook's CA with fewer days left than this fails. cert-manager renews at 30 days.
 
-    A CA that lives for less than 89 days needs at most a tenth of its lifetime.
+    A CA that is valid for less than 89 days needs to have only a tenth of that time left.
     """
     quota_used_percent: float = 90.0
-    """Health: a ResourceQuota that is used beyond this is a warning (KubeQuotaAlmostFull)."""
+    """A ResourceQuota that is used beyond this is a warning (KubeQuotaAlmostFull)."""
     quota_overcommit_percent: float = 150.0
-    """Health: how much of the cluster's CPU or memory all quotas together may promise."""
+    """How much of the cluster's CPU or memory all quotas together may promise."""
     node_pods_percent: float = 95.0
-    """Health: a node that uses more of its pod capacity is a warning (KubeletTooManyPods)."""
+    """A node that uses more of its pod capacity than this is a warning (KubeletTooManyPods)."""
     kubelet_request: float = 5.0
-    """Health: one request to a kubelet through the API server; a healthy one answers at once."""
+    """The timeout for a request to a kubelet through the API server."""
     parallel_kubelets: int = 8
-    """Health: how many kubelets are queried at once, to be light on the API server."""
+    """How many kubelets are queried at once. This limits the load on the API server."""
     pleg_relist: float = 10.0
-    """Health: a kubelet's listing of its containers is slow beyond this (kubernetes-mixin)."""
+    """How long a kubelet may take to list its containers, as in kubernetes-mixin."""
     pod_sync: float = 60.0
-    """Health: a kubelet's start or update of a pod is slow beyond this (kubernetes-mixin).
+    """How long a kubelet may take to start or update a pod, as in kubernetes-mixin.
 
-    The kubelet's histogram ends at 10 s. Slower ones are reported if their total time is so long
-    that they may have exceeded this limit.
+    The kubelet's histogram ends at 10 s, so the suite estimates longer times from their sum.
     """
     kubelet_slow_percent: float = 1.0
-    """Health: the share of a day's listings or pod starts that may be slow (99th percentile)."""
+    """The share of a day's listings or pod starts that may exceed the two limits above."""
     api_error_percent: float = 1.0
-    """Health: the share of a day's API requests that may return a 5xx status."""
+    """The share of a day's API requests that may return a 5xx status."""
     api_min_requests: int = 8640
-    """Health: fewer requests count as this many in a share; a kubelet's daily lease renewals."""
+    """Error rates are computed as if there had been at least this many requests in a day.
+
+    A kubelet sends that many just to renew its Lease.
+    """
     api_terminated_percent: float = 20.0
-    """Health: the share of a day's requests that an API server may terminate under load."""
+    """The share of a day's requests that an API server may terminate under load."""
     aggregated_api_errors: int = 10
-    """Health: how often aggregated APIs may be unavailable in 24 hours; a rollout causes a few."""
+    """How often aggregated APIs may be unavailable in 24 hours. A rollout causes a few."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -135,8 +137,8 @@ class AddonLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     pod_addresses_used_percent: float = 80.0
-    """Health: percent of a node's pod addresses in use; a node without any starts no pod."""
+    """How many of a node's pod addresses may be in use. Each pod needs one."""
     cilium_identities_used_percent: float = 80.0
-    """Health: percent of Cilium's 65,535 identities in use; a pod with new labels needs one."""
+    """How many of Cilium's 65,535 identities may be in use. Each new set of labels needs one."""
     argocd_status_age: float = 900.0
-    """Health: seconds since Argo CD last compared an Application; it does so every 180 s."""
+    """How long ago Argo CD may last have compared an Application. It does so every 180 s."""

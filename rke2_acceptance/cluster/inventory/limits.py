@@ -80,7 +80,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     etcd: float = 15.0
     """Suite: The timeout for an `etcdctl` call through `kubectl exec`."""
     kubectl: float = 20.0
-    """Suite: The timeout for a `kubectl get` on a control-plane node."""
+    """Suite: The timeout for a `kubectl get` on a server."""
     api_request: float = 5.0
     """Suite: The timeout for an API request, including the connection and TLS."""
     ping: float = 15.0
@@ -97,7 +97,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     """Suite: The maximum size of an output in a log line. The rest goes to a separate file."""
 
     vip_settle: float = 10.0
-    """Runbook gate C: How long a moving VIP may take to settle; until then, results may differ."""
+    """Runbook gate C: How long a moving VIP may take to settle on one server."""
     vip_holds: float = 10.0
     """Suite: How long the VIP must stay on one node.
 
@@ -118,7 +118,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     outage_window: float = 15.0
     """Suite: The period after the stop within which that API outage must lie (C.6)."""
     outage_watch: float = 60.0
-    """Suite: How long the control-plane node stays stopped while the API is sampled."""
+    """Suite: How long the server stays stopped while the API is sampled."""
     outage_lease: float = 40.0
     """Suite: How long each other Ready node may take to renew its Lease once a server is down.
 
@@ -142,9 +142,9 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     sampler_baseline: float = 5.0
     """Suite: How long the API is sampled before the fault. Any failed sample prevents the drill."""
     sampler_blind: float = 2.0
-    """Suite: How long the sampler may lose its control target before the drill is UNKNOWN."""
+    """Suite: How long a drill may lose its connection to the admin host before it is UNKNOWN."""
     sampler_blind_total: float = 5.0
-    """Suite: The total time in one drill for which the sampler may lose its control target."""
+    """Suite: The total time for which one drill may lose its connection to the admin host."""
     authorization_window: float = 2700.0
     """Suite: How long an authorization remains valid (`--window=45m`)."""
     authorization_countdown: float = 10.0
@@ -182,15 +182,15 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     cilium_status_call: float = 30.0
     """Suite: The timeout for one `cilium status` call. It can deadlock, so it gets three tries."""
     worker_registered: float = 600.0
-    """Runbook D: How long a worker may take to register (60 tries 10 s apart)."""
+    """Runbook D: How long an agent may take to register (60 tries 10 s apart)."""
     worker_registered_poll: float = 10.0
-    """Runbook D: The interval between checks of whether a worker has registered."""
+    """Runbook D: The interval between checks of whether an agent has registered."""
     nodes_ready: float = 600.0
     """Runbook D2: How long all nodes may take to become Ready (60 tries 10 s apart)."""
     nodes_ready_poll: float = 10.0
     """Runbook D2: The interval between checks of whether the nodes are Ready."""
     lease_age: float = 60.0
-    """Suite: The age of its Lease above which a node is not Ready, whatever its condition says."""
+    """Suite: A node whose Lease is older counts as not Ready, whatever its condition says."""
     dns_pod_ready: float = 300.0
     """Runbook D2: The `kubectl wait` timeout for the jessie-dnsutils and scheduling pods."""
     dns_utils_ready: float = 120.0
@@ -238,7 +238,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     network_parallel: int = 48
     """Suite: The number of nodes on which the network test works at once, at most 48."""
     network_full_mesh: int = 20
-    """Suite: The number of nodes up to which the network test tries every pair, not a sample."""
+    """Suite: Up to this many nodes, the network test tries every pair instead of a sample."""
 
     drain: float = 300.0
     """Suite: The timeout for `kubectl drain` and for all evicted pods to go.
@@ -266,7 +266,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     pvc_bound: float = 60.0
     """Runbook F2: How long a claim may take to be Bound.
 
-    It is also the performance limit of (e).
+    The runbook's item (e) has the same limit.
     """
     pod_ready: float = 120.0
     """Suite: How long a test pod with a mounted volume may take to become Ready."""

@@ -1,11 +1,11 @@
-"""The descriptions of the findings of `preflight`, for `explain` and the manual."""
+"""The descriptions of the findings of `preflight`, for `explain`."""
 
 from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.common.findings.catalog import CatalogEntry, list_codes, load_catalog
 from rke2_acceptance.components.nodes.start_rules.host_rules import HOST_RULES
 
 _LIMITS = {
-    Level.FAIL: "It fails, unless the host may work all the same.",
+    Level.FAIL: "It fails, but only warns if RKE2 may work despite the problem.",
     Level.WARN: "It only warns.",
 }
 

@@ -9,6 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from docs.scripts.finding_list import HOST_RULE_HEADINGS
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.context import collect_findings
 from rke2_acceptance.cluster.queries.findings import Level
@@ -589,12 +590,10 @@ def test_a_real_posix_shell_reads_this_machine_without_sbin_in_its_path(tmp_path
 
 
 def test_the_manual_lists_every_rule_with_its_levels():
-    rows = [line.split("|") for line in (ROOT / "docs/host-rules.md").read_text().splitlines()]
-    documented = {
-        code: (row[3].strip(), row[4].strip().replace("See `configuration`", ""))
-        for row in rows
-        if row[1:]
-        for code in re.findall("`(.+?)`", row[1])
-    }
-    levels = {code: (rule.before_start, rule.running or "") for code, rule in HOST_RULES.items()}
+    page = (ROOT / "docs/findings.md").read_text()
+    documented = {}
+    for levels, heading in HOST_RULE_HEADINGS.items():
+        section = page.partition(f"### {heading}\n")[2].partition("\n#")[0]
+        documented |= dict.fromkeys(re.findall(r"\*\*`preflight\.(.+?)`", section), levels)
+    levels = {code: (rule.before_start, rule.running) for code, rule in HOST_RULES.items()}
     assert documented == levels

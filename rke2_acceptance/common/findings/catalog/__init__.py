@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
+from typing import Final
 
 import msgspec
 import yaml
@@ -14,6 +15,8 @@ import yaml
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
+
+DEFAULT_LIMIT: Final = "There is no threshold: it is reported whenever it is observed."
 
 
 class CatalogEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -36,7 +39,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     repair: str
     effects: frozenset[Effect] = frozenset()
     diagnose: str = ""
-    limit: str = "There is no threshold: it is reported whenever it is observed."
+    limit: str = DEFAULT_LIMIT
     accepted_with: tuple[str, ...] = ()
 
     @property

@@ -187,8 +187,9 @@ H17.ignored:
   policy: [settles, caused-by-restart]
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: >-
-    A node is Ready, but its kubelet has written no status for a pod that is bound to it. Its watch
-    can stall after a restore of etcd, or after a server has come back with old data.
+    A node is Ready, but its kubelet has written no status for a pod that is bound to it. The
+    kubelet's watch can stall after a restore of etcd, or after a server has come back with old
+    data.
   limit: It fails once the kubelet has renewed its Lease for two minutes since the pod was bound.
   repair: Restart RKE2 on the node, and then its kube-proxy and CNI, which may be stale too.
   effects: [stops-node]
@@ -294,8 +295,8 @@ H19.release:
     Helm has failed, is stuck or has no release, so the chart is old, partly upgraded or not
     installed. Its Job may complete all the same.
   limit: >-
-    A first attempt may be pending for the chart's `timeout`, which is 5 minutes by default, or for
-    {transition} s while its Job runs.
+    A release's first attempt may be pending for the chart's `timeout`, which is 5 minutes by
+    default. While the chart's Job runs, it may be pending for {transition} s.
   diagnose: >-
     Read the Job's log, which may take several tries because the controller keeps replacing the Job.
     Do not delete the HelmChart or set its failurePolicy to reinstall, because both uninstall the
@@ -450,8 +451,9 @@ H21.ca-bundle:
   policy: []
   meaning: The CA by which the API server trusts a webhook has expired or expires soon.
   limit: >-
-    It fails with fewer than {webhook_ca_days} days left. A CA that lives under 89 days needs only a
-    tenth of its lifetime. With the failurePolicy Ignore it warns.
+    It fails with fewer than {webhook_ca_days} days left. A CA that is valid for less than 89 days
+    in all needs to have only a tenth of that time left. A webhook with the failurePolicy Ignore
+    only causes a warning.
   repair: Renew the webhook's CA and certificate with the tool that installed it.
   effects: [changes-etcd]
 
@@ -527,7 +529,7 @@ H30.add-on:
   meaning: >-
     The workload of a bundled chart, of the CNI or of kube-vip is missing, is scaled to zero or does
     not cover its nodes.
-  limit: It fails, except for {transition} s after its chart has changed.
+  limit: It fails, except during the first {transition} s after the chart has changed.
   repair: >-
     Scale the workload up again, or restore it from its chart or manifest. If you replaced a bundled
     add-on on purpose, waive this finding. Listing its chart under `disable` in RKE2's configuration
@@ -596,7 +598,7 @@ H32.cron-job:
 H33.pods:
   policy: []
   meaning: A node runs almost as many pods as its kubelet allows.
-  limit: It warns above {node_pods_percent} %.
+  limit: It warns above {node_pods_percent} % of the node's maximum.
   repair: >-
     Spread the pods over more nodes, or raise the kubelet's `max-pods` within the size of the node's
     pod range.
@@ -619,7 +621,7 @@ H33.quota-overcommit:
 H33.quota:
   policy: []
   meaning: A namespace has almost used up a ResourceQuota, so new objects may be rejected.
-  limit: It warns above {quota_used_percent} %.
+  limit: It warns above {quota_used_percent} % of the quota.
   repair: Raise the quota, or remove what the namespace no longer needs.
   effects: [changes-etcd]
 
@@ -689,7 +691,9 @@ H34.pleg:
 H34.pod-start:
   policy: []
   meaning: A kubelet is slow to start or update pods.
-  limit: It warns if more than {kubelet_slow_percent} % may have taken over {pod_sync} s.
+  limit: >-
+    It warns if more than {kubelet_slow_percent} % of the starts and updates may have taken over
+    {pod_sync} s.
   repair: Look in the pods' events for slow image pulls, volume mounts or network setup.
   effects: [harmless]
 
@@ -849,7 +853,7 @@ H37.part-gone:
 H37.scaled-down:
   policy: []
   meaning: An agent that an autoscaler may remove is gone.
-  limit: It warns once.
+  limit: Only the first run that misses the agent warns.
   repair: If no autoscaler removed the node, find out who did.
   effects: [harmless]
 

@@ -31,6 +31,6 @@ tenants:
 left-out:
   policy: []
   meaning: A check failed in an earlier run, and the part that it checks has since been removed.
-  limit: It fails once.
+  limit: Only the first run without the part fails.
   repair: Restore the part, or run the checks again if it was removed on purpose.
   effects: [starts, changes-etcd]

@@ -15,8 +15,9 @@ H1.expiry:
     It warns from {certificate_warn_days} days before expiry, and fails with fewer than
     {certificate_fail_days} days left.
   repair: >-
-    Restart RKE2 on the node, which renews it in its last 120 days, or in its last 90 before
-    v1.30.13, v1.31.9, v1.32.5 and v1.33.1. Restart one node at a time, and not while etcd is full.
+    Restart RKE2 on the node. A restart renews a certificate that expires within 120 days, or within
+    90 days on releases before v1.30.13, v1.31.9, v1.32.5 and v1.33.1. Restart one node at a time,
+    and not while etcd is full.
   effects: [stops-node]
 
 H1.probe-expiry:
@@ -41,8 +42,9 @@ H2.expiry:
     It warns from {certificate_warn_days} days before expiry, and fails with fewer than
     {certificate_fail_days} days left.
   repair: >-
-    Restart rke2-server on one server at a time, and not while etcd is full. This renews it in its
-    last 120 days, or in its last 90 before v1.30.13, v1.31.9, v1.32.5 and v1.33.1.
+    Restart rke2-server on one server at a time, and not while etcd is full. A restart renews a
+    certificate that expires within 120 days, or within 90 days on releases before v1.30.13,
+    v1.31.9, v1.32.5 and v1.33.1.
   effects: [stops-node]
 
 H3.expiry:
@@ -60,8 +62,8 @@ H4.expiry:
     The client certificate in the admin host's kubeconfig has expired or expires soon. RKE2 never
     renews a copy.
   limit: >-
-    It fails with fewer than {certificate_fail_days} days left. Without SSH, it is about the run's
-    own kubeconfig, and only warns.
+    It fails with fewer than {certificate_fail_days} days left. A run without SSH checks its own
+    kubeconfig instead, and only warns.
   repair: Copy rke2.yaml from a server again, and set its `server` to the cluster's API endpoint.
   effects: [harmless]
 
@@ -143,7 +145,9 @@ H6.token:
   policy: []
   meaning: >-
     Snapshots were made with different server tokens. A restore needs the token of its snapshot.
-  limit: It fails if the servers' newest snapshots differ, and warns about older ones.
+  limit: >-
+    It fails if the servers' newest snapshots have different tokens, and warns if only older
+    snapshots do.
   repair: >-
     Keep the earlier token until those snapshots are gone, and take a new snapshot on each server.
   effects: [changes-etcd]
@@ -188,7 +192,7 @@ H7.quota:
 H7.growth:
   policy: []
   meaning: etcd will soon reach its quota if it keeps growing at this rate.
-  limit: It warns if that is less than {forecast} s away.
+  limit: It warns if the quota would be reached within {forecast} s.
   repair: >-
     Find the kind of object whose number is growing, and stop the controller or job that creates it.
   effects: [stops]
@@ -197,8 +201,8 @@ H7.fragmented:
   policy: []
   meaning: Much of an etcd member's file is unused, but still counts towards the quota.
   limit: >-
-    It warns if less than {etcd_in_use_percent} % of the file is in use, and that is more than
-    {etcd_defragment_bytes} bytes.
+    It warns if less than {etcd_in_use_percent} % of the file is in use, unless the data in use is
+    at most {etcd_defragment_bytes} bytes.
   repair: Defragment one member at a time. A member does not respond while it is being defragmented.
   effects: [changes-etcd]
 
@@ -258,22 +262,23 @@ H9.fsync:
   policy: []
   meaning: etcd's writes to its log are slow, which delays every change and can cause elections.
   limit: >-
-    It warns if more than {etcd_slow_percent} % take over {etcd_fsync_warn} s, and fails if they
-    take over {etcd_fsync_fail} s.
+    It warns if more than {etcd_slow_percent} % of the writes take over {etcd_fsync_warn} s, and
+    fails if as many take over {etcd_fsync_fail} s.
   repair: Move other I/O off etcd's disk, or give etcd a dedicated SSD.
   effects: [harmless]
 
 H9.commit:
   policy: []
   meaning: etcd's commits to its database are slow.
-  limit: It fails if more than {etcd_slow_percent} % take over {etcd_commit_fail} s.
+  limit: It fails if more than {etcd_slow_percent} % of the commits take over {etcd_commit_fail} s.
   repair: Find out what competes with etcd for its disk, or move the database to a faster one.
   effects: [changes-etcd]
 
 H9.peer-latency:
   policy: []
   meaning: Round trips between etcd members are slow.
-  limit: It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s.
+  limit: >-
+    It warns if more than {etcd_slow_percent} % of the round trips take over {etcd_request_warn} s.
   repair: Check the links between the servers for loss and saturation.
   effects: [harmless]
 
@@ -281,8 +286,9 @@ H9.slow-requests:
   policy: []
   meaning: etcd answers or applies requests slowly.
   limit: >-
-    It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s, or if that share,
-    and more than {etcd_slow_applies} requests, are applied slowly in 24 hours.
+    It warns if more than {etcd_slow_percent} % of the requests take over {etcd_request_warn} s. It
+    also warns if etcd has applied that share of its requests slowly in 24 hours, and those are more
+    than {etcd_slow_applies} requests.
   repair: Look for clients that list many objects, and for a saturated disk or CPU on the server.
   effects: [harmless]
 
@@ -306,7 +312,7 @@ H9.elections:
 H9.proposals:
   policy: []
   meaning: etcd could not commit some writes, usually during an election or without quorum.
-  limit: It warns above {etcd_failed_proposals} in 24 hours.
+  limit: It warns above {etcd_failed_proposals} failed writes in 24 hours.
   repair: Find the member that was slow or unreachable at the time, and repair its disk or its link.
   effects: [harmless]
 
@@ -350,7 +356,7 @@ H10.member:
   meaning: >-
     The healthy, voting members of etcd do not match the servers. One is missing, unhealthy, still a
     learner or left over.
-  limit: Each etcd node must have exactly one.
+  limit: Each server that runs etcd must have exactly one member.
   repair: >-
     Bring back the member's server, or let a learner catch up. A server whose member was removed has
     to join again, without its old database and with a `server` that names a member. Remove a member
@@ -490,9 +496,10 @@ H13.restarts:
   policy: [counter, caused-by-restart]
   meaning: systemd keeps restarting RKE2 or keepalived.
   limit: >-
-    It fails above {service_restarts} restarts in 24 hours. Until the log covers a day, it also
-    fails above {service_total_restarts} restarts in all, if the last one was within 24 hours and
-    their daily average since the boot is above the first limit.
+    It fails above {service_restarts} restarts in 24 hours. During the first day of the apply log,
+    the suite cannot tell when most restarts happened. It then also fails above
+    {service_total_restarts} restarts since the boot, if the last restart was within 24 hours and
+    the daily average is too high.
   diagnose: Read what the journal shows before each exit.
   repair: >-
     Repair the error that the journal shows before each exit. On a server, also check whether etcd

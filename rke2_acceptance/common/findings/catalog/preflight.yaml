@@ -30,14 +30,14 @@ preflight.ignored-setting:
 preflight.removed-setting:
   policy: []
   meaning: The release no longer accepts a setting.
-  limit: It only warns if the release is not known.
+  limit: It fails, but only warns if the release is not known.
   repair: Remove or replace the setting.
   effects: [harmless]
 
 preflight.cgroup-v1:
   policy: []
   meaning: The host uses cgroup v1, on which the release's kubelet does not start by default.
-  limit: It only warns if the release is not known.
+  limit: It fails, but only warns if the release is not known.
   repair: Switch the host to cgroup v2, or add `fail-cgroupv1=false` to `kubelet-arg`.
   effects: [harmless]
 
@@ -74,7 +74,9 @@ preflight.address-family:
 preflight.pod-range:
   policy: []
   meaning: The pod range cannot give every node its own part, which is a /24 or a /64 by default.
-  limit: Too few parts only warn if the network plugin may assign addresses by itself.
+  limit: >-
+    If the range has too few parts but the network plugin may assign addresses by itself, it only
+    warns.
   repair: >-
     Before the first start, choose a larger `cluster-cidr`, or set `node-cidr-mask-size` in
     `kube-controller-manager-arg`. Do not change either on a cluster that already runs.
@@ -83,14 +85,17 @@ preflight.pod-range:
 preflight.no-etcd:
   policy: []
   meaning: The first server has `disable-etcd`, and neither `server` nor `datastore-endpoint`.
-  limit: It only warns about a single server, which RKE2 can run on SQLite.
+  limit: >-
+    It fails, but only warns about a cluster with a single server, which RKE2 can run on SQLite.
   repair: Remove `disable-etcd`, or set `server` to a server that runs etcd.
   effects: [harmless]
 
 preflight.etcd-member-removed:
   policy: []
   meaning: A stopped server has the database of a member that etcd has removed.
-  limit: It only warns if RKE2 has noticed that and has `server`, because it then joins afresh.
+  limit: >-
+    It fails, but only warns if RKE2 has noticed the removal and `server` is set, because the server
+    then joins afresh.
   repair: >-
     If the server should join again and the others have quorum, run rke2-killall.sh on it, move
     server/db in its data directory aside, and make sure that `server` and `token` lead to the
@@ -100,28 +105,30 @@ preflight.etcd-member-removed:
 preflight.shared-address:
   policy: []
   meaning: RKE2 would use the same address on several hosts.
-  limit: It only warns with `node-external-ip`, or while the settings are not known.
+  limit: It fails, but only warns if `node-external-ip` is set, or while the settings are not known.
   repair: On each of these hosts, set `node-ip` to the address at which the others reach it.
   effects: [harmless]
 
 preflight.token:
   policy: []
   meaning: The node has no token, a malformed one, or one that the first server would reject.
-  limit: It only warns if the first server has no token yet.
+  limit: It fails, but only warns if the first server has no token yet.
   repair: Give the node the first server's token. An agent needs its `agent-token` if it has one.
   effects: [harmless]
 
 preflight.node-name:
   policy: []
   meaning: The node's name, in lower case, is not valid or is that of another host too.
-  limit: It only warns while the settings, which may have `node-name`, are not known.
+  limit: >-
+    It fails, but only warns while the settings are not known, because they may set `node-name`.
   repair: Change the host name, or set `node-name` or `with-node-id`.
   effects: [harmless]
 
 preflight.name-taken:
   policy: []
   meaning: The cluster has a Node or a node password of this name from another machine.
-  limit: It only warns while the settings, which may have `node-name`, are not known.
+  limit: >-
+    It fails, but only warns while the settings are not known, because they may set `node-name`.
   repair: Set another `node-name`, or replace the old node with `maintenance`.
   effects: [harmless]
 
@@ -144,7 +151,7 @@ preflight.version:
 preflight.server-url:
   policy: []
   meaning: A joining node has no `server`, or it names the node itself or the API's port.
-  limit: It only warns about a stopped server that has this cluster's etcd database.
+  limit: It fails, but only warns about a stopped server that has this cluster's etcd database.
   repair: Set `server` to https://ADDRESS:9345, with the address of a server or of the endpoint.
   effects: [harmless]
 
@@ -158,7 +165,9 @@ preflight.server-port:
 preflight.server-unreachable:
   policy: []
   meaning: The host cannot fetch /cacerts from its `server`, which is the first step of a join.
-  limit: The request times out after {connect} s. Until a server runs, only its name must resolve.
+  limit: >-
+    The request times out after {connect} s. If no server runs yet, the name in `server` only has to
+    resolve.
   repair: >-
     Correct the address and the port in `server`, or repair the DNS record, load balancer,
     firewall or proxy on the way.
@@ -175,7 +184,9 @@ preflight.server-ca:
 preflight.tls-san:
   policy: []
   meaning: The certificate at `server` lacks that name, or is not from the cluster's CA.
-  limit: Until `server` answers, the servers' settings decide, and an agent only gets a warning.
+  limit: >-
+    If `server` does not answer yet, the suite checks `tls-san` in the servers' settings instead,
+    and only warns about an agent.
   repair: >-
     Correct `server`, or add its name to `tls-san` on every server. A load balancer must pass TCP
     through, and must not terminate TLS.
@@ -193,7 +204,9 @@ preflight.no-proxy:
 preflight.registry:
   policy: []
   meaning: The host has no image archive, and no registry or mirror with RKE2's images answers it.
-  limit: A request times out after {connect} s. It only warns until RKE2 is installed.
+  limit: >-
+    A request times out after {connect} s. On a host where RKE2 is not installed yet, the finding is
+    only a warning.
   repair: >-
     Repair the host's DNS, route or proxy, correct registries.yaml, or put the release's image
     archives into agent/images in the data directory.

@@ -156,7 +156,9 @@ H27.stale:
 H27.deleting:
   policy: [keeps-grace-period]
   meaning: An Application is being deleted.
-  limit: The root Application fails at once, and any other warns after {transition} s.
+  limit: >-
+    It fails at once for the root Application. For any other Application, it warns after
+    {transition} s.
   repair: >-
     Find out whether the deletion was intended, because it can delete all of the Application's
     resources. If it was, repair the resource that blocks it.
@@ -179,7 +181,7 @@ H27.warning:
 H27.unhealthy:
   policy: [keeps-grace-period]
   meaning: An Application is not Healthy.
-  limit: It may be Progressing for {transition} s.
+  limit: An Application may be Progressing for {transition} s.
   repair: Repair the resource that Argo CD shows as unhealthy, or revert the commit that broke it.
   effects: [changes-etcd]
 

@@ -42,7 +42,7 @@ _OTHER_FORMATS: Final = {
     b"PK": "an archive inside an archive",
     b"<": "XML or HTML, such as the error page of a download",
 }
-_SEE_MANUAL: Final = 'See "Going back to the saved state" in docs/recovery.md.'
+_SEE_MANUAL: Final = 'See "Going back to the saved state" in docs/restoring.md.'
 _COPY_AGAIN: Final = "Do not restore this file. Copy the snapshot again, or verify another one."
 
 

@@ -110,5 +110,5 @@ def _format_manual_rejoin(attempt: Attempt, state: NodeState) -> str:
         f"3. on one other server at a time, name {state.name} as `server`, "
         "remove the guard, and start RKE2\n"
         "4. restart the agents, and run `rke2-acceptance restore abandon` again\n"
-        'the commands are under "Remove a guard by hand" in the manual\'s recovery.md'
+        'the commands are under "Remove a guard by hand" in docs/restoring.md'
     )

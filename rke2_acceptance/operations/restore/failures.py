@@ -67,7 +67,7 @@ def _find_way_around(attempt: Attempt, failure: CommandFailure, members: Collect
     if failure.step in _API_STEPS:
         return "the restored cluster runs, and `rke2-acceptance health` shows what it lacks"
     if failure.step in _RELEASING_STEPS:
-        return 'if that cannot be corrected, see "Remove a guard by hand" in recovery.md'
+        return 'if that cannot be corrected, see "Remove a guard by hand" in docs/restoring.md'
     if failure.node in members:
         way_on = (
             f"etcd may need {failure.node} for its quorum, so remove the cause while it runs\n"

@@ -307,8 +307,9 @@ def _describe_unread_member(attempt: Attempt, name: str, reason: str) -> Finding
     cause = split_into_findings(reason)[0]
     hints = [cause.hint, f"once {name} can be read, run this command again"]
     if cause.code == FindingCode.SSH_UNREACHABLE:
+        section = '"An etcd member is dead for good" in docs/troubleshooting.md'
         hints += [
-            'if its machine is lost for good, follow "Replacing a node" in maintenance.md',
+            f"if its machine is lost, see {section}",
             f"if etcd has no quorum without it, {_format_second_restore_hint(attempt)}",
         ]
     finding = Finding(

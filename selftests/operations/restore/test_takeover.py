@@ -17,7 +17,7 @@ from selftests.operations.restore.harness import AGENT, FIRST, SECOND, THIRD, WI
 from selftests.project.tree import ROOT
 
 pytestmark = pytest.mark.thorough
-MANUAL = (ROOT / "docs/recovery.md").read_text("utf-8")
+MANUAL = (ROOT / "docs/restoring.md").read_text("utf-8")
 GUARD_REMOVAL = MANUAL.partition("# Remove a guard by hand")[2].split("```")[1]
 
 

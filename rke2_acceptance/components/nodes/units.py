@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.assertions import explain_failure
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -15,16 +13,14 @@ from rke2_acceptance.cluster.queries.findings import (
     Wait,
     check_all,
     combine_findings,
-    require_no_findings,
 )
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.cluster.queries.host.units import Unit, Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_consistently
-from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.inventory.limits import Limits
@@ -49,26 +45,6 @@ def check_unit_running(unit: Unit, host: str) -> Findings:
             hint=format_unit_hint(host, unit.name),
         ),
     )
-
-
-@contextmanager
-def confirm_unit_state(poll_unit: Callable[[Node], Unit], node: Node) -> Iterator[None]:
-    """Back up an assertion of testinfra's `is_running` with the unit's exact state.
-
-    If the assertion fails, the failure says what state the unit is in. If it passes, the unit must
-    also have a process, because `is_running` is true for `active (exited)` too.
-
-    Only copies of earlier gates use this. The current ones leave the verdict to their assertions.
-    """
-    unit = poll_unit(node)
-    findings = check_unit_running(unit, node.name)
-    try:
-        with explain_failure(node.name, format_unit_hint(node.name, unit.name)):
-            yield
-    except (CheckFailedError, InconclusiveError):
-        if not findings:
-            raise
-    require_no_findings(findings)
 
 
 def check_all_units_running(units: Mapping[str, Unit | Unknown]) -> Findings:

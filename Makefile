@@ -103,20 +103,20 @@ lock: ## regenerate the lock files from pyproject.toml (UPGRADE=1 upgrades versi
 clean: ## remove .venv, the site and caches; reports/ is never touched
 	@.ci/step 'clean' rm -rf .venv build .mypy_cache .ruff_cache .pytest_cache .hypothesis *.egg-info
 
-.venv/.stamp: requirements-build.lock requirements.lock pyproject.toml .ci/venv
+.venv/.stamp: requirements/build.lock requirements/dev.lock pyproject.toml .ci/venv
 	@.ci/step 'virtual environment from the lock files' .ci/venv '$(PYTHON)'
 
 # The dependencies of the benchmark and the external selftests are installed only on demand.
-.venv/.bench: requirements-bench.lock .venv/.stamp
+.venv/.bench: requirements/bench.lock .venv/.stamp
 	@.ci/step 'benchmark dependencies' $(python) -m pip --disable-pip-version-check install --quiet --no-input \
-		--no-compile --require-hashes --no-build-isolation --requirement requirements-bench.lock
+		--no-compile --require-hashes --no-build-isolation --requirement requirements/bench.lock
 	@touch $@
 
 # The site's generator has an environment of its own, so that it cannot constrain the suite's versions.
-build/site-venv/.stamp: requirements-site.lock
+build/site-venv/.stamp: requirements/site.lock
 	@python=$$(.ci/find-python '$(PYTHON)') && "$$python" -m venv --clear $(@D)
 	@.ci/step 'site generator' $(@D)/bin/python -m pip --disable-pip-version-check install --quiet --no-input \
-		--no-compile --require-hashes --only-binary=:all: --requirement requirements-site.lock
+		--no-compile --require-hashes --only-binary=:all: --requirement requirements/site.lock
 	@touch $@
 
 # A virtual environment contains its own path, so it is recreated if the checkout was copied or moved.

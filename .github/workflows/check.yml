@@ -25,6 +25,6 @@ jobs:
         with:
           python-version: "3.11"
           cache: pip
-          cache-dependency-path: requirements*.lock
+          cache-dependency-path: requirements/*.lock
       - run: make rehearse
       - run: make check

@@ -34,7 +34,7 @@ jobs:
         with:
           python-version: "3.11"
           cache: pip
-          cache-dependency-path: requirements*.lock
+          cache-dependency-path: requirements/*.lock
       - run: make .venv/.stamp
 
       - name: Find the channel's release and the one before it

@@ -9,8 +9,8 @@ import pytest
 
 from selftests.project.tree import ROOT
 
-SITE_LOCK = "requirements-site.lock"
-LOCKS = ("requirements-build.lock", "requirements.lock", "requirements-bench.lock", SITE_LOCK)
+SITE_LOCK = "requirements/site.lock"
+LOCKS = ("requirements/build.lock", "requirements/dev.lock", "requirements/bench.lock", SITE_LOCK)
 
 
 def read_pins(lock):
@@ -48,7 +48,7 @@ def test_lock_covers_what_the_project_declares():
         *(requirement for extra in extras for requirement in extra),
     ]
     names = {normalize_name(re.split(r"[<>=!~\[ ;]", requirement)[0]) for requirement in declared}
-    pinned = read_pins("requirements.lock").keys() | read_pins("requirements-bench.lock").keys()
+    pinned = read_pins("requirements/dev.lock").keys() | read_pins("requirements/bench.lock").keys()
     assert names - pinned == set()
 
 
@@ -56,7 +56,7 @@ def test_only_the_lock_of_the_site_has_its_generator():
     group = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["dependency-groups"]["site"]
     names = {re.split(r"[<>=]", requirement)[0] for requirement in group}
     assert names <= read_pins(SITE_LOCK).keys()
-    assert names.isdisjoint(read_pins("requirements.lock"))
+    assert names.isdisjoint(read_pins("requirements/dev.lock"))
 
 
 def test_one_setuptools_builds_and_runs():

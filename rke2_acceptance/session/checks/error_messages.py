@@ -82,7 +82,7 @@ def format_custom_check_error(error: BaseException, *, is_gate: bool = False) ->
 def _register_secret_variables(frame: FrameType, line_number: int) -> None:
     """Have the secrets in this line's variables hidden, because pytest shows them without names."""
     line = linecache.getline(frame.f_code.co_filename, line_number)
-    for name in frame.f_locals.keys() & re.findall(r"\w+", line):
+    for name in set(frame.f_locals).intersection(re.findall(r"\w+", line)):
         value = frame.f_locals[name]
         if isinstance(value, str | dict):
             # The user's objects may fail in any way.

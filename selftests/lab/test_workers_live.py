@@ -88,6 +88,11 @@ async def test_a_node_that_flaps(lab):
         await lab.wait_for_condition(NODE, status)
 
 
+@live_test(("node-flaps", {"node": NODE, "up": 600, "down": 600}), phase="w")
+async def test_a_flapping_node_loses_its_readiness_before_the_first_request(lab):
+    assert ready_status(lab) == "False"
+
+
 @live_test(phase="w")
 async def test_a_reboot_changes_the_boot_id_and_the_node_recovers(lab):
     before, host = lab.get_node(NODE), lab.world.hosts[NODE]

@@ -21,6 +21,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
     from rke2_acceptance.lab.model.world import World
 
+FLAP_DETECTION_SECONDS = 1.5
+"""How long a flapping node must be watched for its transition time to change for certain.
+
+The API's timestamps have whole seconds, so two samples within a second can miss a flap.
+"""
+
 _NETWORK_NOT_READY_FIELDS = {"message": CNI_NOT_INITIALIZED_MESSAGE, "reason": "KubeletNotReady"}
 _STATUS_UNKNOWN_FIELDS = {
     "message": "Kubelet stopped posting node status.",
@@ -53,8 +59,9 @@ def schedule_node_readiness(world: World) -> None:
         ):
             mark_node_awaiting_cni(world, name)
             schedule_action(world, wait, start_cni_and_mark_ready, name)
+    # The first flap comes at once, or a fast run would see a node that has long been Ready.
     for name, (up, down) in world.faults.flapping_nodes.items():
-        schedule_action(world, up, flap_node_readiness, name, up, down)
+        flap_node_readiness(world, name, up, down)
 
 
 def mark_node_ready(world: World, store: ObjectStore, name: str) -> None:

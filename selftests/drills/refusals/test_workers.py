@@ -447,6 +447,22 @@ def test_the_time_for_which_a_worker_is_ready_restarts_after_an_interruption(
         drill.check_during_fault()
 
 
+def test_a_late_response_does_not_count_as_time_for_which_a_worker_is_ready(monkeypatch):
+    clock = Mock(monotonic=lambda: 0.0)
+    monkeypatch.setattr(reboot_drill, "time", clock)
+    hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
+    drill = hosts.build_drill(WorkerReboot)
+
+    def sample_slowly(check, _description, *, within):
+        clock.monotonic = Mock(side_effect=[10.0, 700.0])
+        drill.context.require(check)
+
+    drill.context.wait_and_report = sample_slowly
+    hosts.kubernetes.ready(REBOOTED)
+    with pytest.raises(CheckFailedError, match="has been Ready for 10 s"):
+        drill.check_during_fault()
+
+
 def test_a_worker_that_fails_again_after_the_waits_fails_the_drill(hosts):
     drill = hosts.build_drill(WorkerReboot)
     drill.prepare()

@@ -309,6 +309,8 @@ def inject_reboot_failure(world: World, how: str, node: str = "rke-platform02") 
     if how not in list(RebootOutcome):
         raise FaultError(f"`how` is one of {', '.join(RebootOutcome)}, not `{how}`")
     world.faults.reboot_outcomes[require_host(world, node).name] = RebootOutcome(how)
+    if how == RebootOutcome.FLAPS:
+        world.limits["ready_holds"] = nodes.FLAP_DETECTION_SECONDS
 
 
 @fault("boot-takes", "the machine is unreachable for this many seconds after a reboot")

@@ -178,8 +178,7 @@ def inject_flaps_after_restart(
     world: World, node: str = "", up: float = 0.15, down: float = 0.15
 ) -> None:
     """Make the node flap faster than it could settle."""
-    # The API's timestamps have whole seconds, so a shorter settling time could miss every flap.
-    world.limits["roll_settle"] = 1.5
+    world.limits["roll_settle"] = nodes.FLAP_DETECTION_SECONDS
 
     def flap(world: World, host: Host) -> None:
         world.faults.flapping_nodes[host.name] = (float(up), float(down))

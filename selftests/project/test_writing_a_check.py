@@ -127,7 +127,7 @@ def test_the_gate_of_a_roll(checkout, tmp_path):
     failed = checkout("upgrade", "next", "rke-cp01", scenario)
     assert (failed.returncode, FAILURE in failed.stdout) == (1, True), failed.stdout
     assert "--accept='next.clocks=rke-cp02: REASON'" in failed.stdout
-    passed = checkout("upgrade", "next", "rke-cp01")
+    passed = checkout("upgrade", "next", "rke-cp01", "-v")
     assert re.search(r"PASS +next\.clocks", passed.stdout), passed.stdout
     assert passed.returncode == 0
 

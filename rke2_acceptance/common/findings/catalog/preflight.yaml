@@ -36,7 +36,9 @@ preflight.removed-setting:
 
 preflight.cgroup-v1:
   policy: []
-  meaning: The host uses cgroup v1, on which the release's kubelet does not start by default.
+  meaning: >-
+    The host uses cgroup v1, on which the kubelet does not start by default from v1.35 on. SLES 15
+    boots with cgroup v1 up to SP5.
   limit: It fails, but only warns if the release is not known.
   repair: Switch the host to cgroup v2, or add `fail-cgroupv1=false` to `kubelet-arg`.
   effects: [harmless]

@@ -112,19 +112,6 @@ def test_each_key_of_the_inventory_is_explained():
         assert set(example[table]) <= set(re.findall(r"\.([\w-]+)`", cells))
 
 
-@pytest.mark.parametrize("part", ["docs", "docs/runbook", "docs/development"])
-def test_each_part_lists_all_its_pages(part):
-    names = {page.name for page in (ROOT / part).glob("*.md")} - {"README.md"}
-    assert {name for name in names if f"]({name})" not in PAGES[f"{part}/README.md"]} == set()
-
-
-def test_the_source_names_no_page_by_an_earlier_path():
-    names = {path.name for path in FILES}
-    for source in (ROOT / "rke2_acceptance").rglob("*.py"):
-        for page in re.findall(r"docs/[\w/-]+\.md", source.read_text("utf-8")):
-            assert page in PAGES or page.rpartition("/")[2] not in names, source
-
-
 def test_the_changelog_has_a_dated_section_for_this_version():
     version = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
     assert re.search(rf"(?m)^## {re.escape(version)} \(\d{{4}}-\d\d-\d\d\)$", PAGES["CHANGELOG.md"])

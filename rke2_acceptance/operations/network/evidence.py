@@ -1,4 +1,7 @@
-"""Gathers what tells the likely causes of an explanation apart. It runs only after a failure."""
+"""Gathers what tells the likely causes of an explanation apart. It runs only after a failure.
+
+Cilium's eBPF maps are not read, so a fault in them can be mistaken for a firewall.
+"""
 
 from __future__ import annotations
 

@@ -177,6 +177,7 @@ class ServerMonitor:
 
     A server is down while one of them is closed. Its Ready condition would be of no use, because it
     lags by most of a minute, and neither would `/readyz`, which also fails when a peer restarts.
+    An overlap that is shorter than `roll_poll` can be missed.
 
     Attributes:
         overlap: The state of each server that was down when several first were, by name.

@@ -2,6 +2,7 @@
 
 Only the open roll tells whether a step has checks, so pytest's own collection is over by then. The
 checks go through the same hooks as any other, but their gate reports and logs their verdicts.
+The checks' own `pytest.ini` and the hook `pytest_collection_modifyitems` are not used.
 """
 
 from __future__ import annotations

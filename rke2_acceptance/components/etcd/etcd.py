@@ -46,6 +46,7 @@ from rke2_acceptance.components.etcd.etcdctl import (
     require_valid_etcd_ids,
     run_etcdctl,
 )
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 
 if TYPE_CHECKING:
@@ -63,6 +64,11 @@ class Member(JsonModel, frozen=True):
     name: str = ""  # The node's name, a dash and 8 hex digits.
     client_urls: tuple[str, ...] = field(name="clientURLs", default=())
     learner: bool = field(name="isLearner", default=False)
+
+    @property
+    def is_learner(self) -> bool:
+        """Return `learner`, under the name that the other descriptions of a member use."""
+        return self.learner
 
     @property
     def started(self) -> bool:
@@ -241,11 +247,10 @@ def check_etcd_voters_where_applied(
 
 def check_etcd_tolerates_member_loss(membership: Membership, cluster: Cluster) -> Findings:
     """Return findings unless every server has a healthy voter and quorum survives losing one."""
-    findings, voters = (
-        check_etcd_voter_on_every_server(membership, cluster),
-        len(cluster.etcd_nodes),
-    )
-    if findings or voters - 1 >= (needed := voters // 2 + 1):
+    findings = check_etcd_voter_on_every_server(membership, cluster)
+    voters = len(cluster.etcd_nodes)
+    needed = count_quorum(min_voters=voters)
+    if findings or voters - 1 >= needed:
         return findings
     observed = f"etcd has {voters} healthy voting members and needs {needed} for quorum"
     return (Finding(observed, expected="so no server may be stopped"),)

@@ -9,7 +9,8 @@ from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
-from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics, Peer
+from rke2_acceptance.components.etcd.majority import count_quorum
+from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -58,14 +59,10 @@ def query_etcd_state(ctx: Context, node: Node) -> Query[EtcdState]:
         return state
     # The peers' lists need the Kubernetes API, but the member's own connections do not.
     connections = yield or_unknown(ctx.query(EtcdMembers).peer_connections.subquery(node))
-    is_known = not isinstance(connections, Unknown)
-    return replace(state, can_spare_node=is_known and are_connected_peers_a_majority(connections))
-
-
-def are_connected_peers_a_majority(connections: Mapping[Peer, bool]) -> bool:
-    """Return whether the voters to which a member is connected have quorum without that member."""
+    if isinstance(connections, Unknown):
+        return state
     votes = [is_connected for peer, is_connected in connections.items() if not peer.is_learner]
-    return 2 * sum(votes) > len(votes) + 1
+    return replace(state, can_spare_node=sum(votes) >= count_quorum(min_voters=len(votes) + 1))
 
 
 def evaluate_etcd_state(
@@ -83,7 +80,7 @@ def evaluate_etcd_state(
     voting_nodes = {name for voter in voters for name in find_member_nodes(voter, cluster)}
     votes = sum(peer.name in voting_nodes for peer in peers)
     # A peer that has founded a cluster of its own is a majority only of its own list.
-    has_quorum = 2 * votes > max(len(voters), len(cluster.etcd_nodes))
+    has_quorum = votes >= count_quorum(voters, min_voters=len(cluster.etcd_nodes))
     # The only member of a cluster has no peer that could take over, so waiting gains nothing.
     is_only_member = len(cluster.etcd_nodes) == 1 and not cluster.is_partial
     # The inventory may lack servers, or list future ones. Only a sole voter leads without a peer.

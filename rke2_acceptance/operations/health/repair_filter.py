@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown
 from rke2_acceptance.common.findings.repairs import Effect, Precondition
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.spare_quorum import query_etcd_state
 from rke2_acceptance.components.nodes.killall import REPLACE_KILLALL, describe_killall_danger
 from rke2_acceptance.components.nodes.path_lookup import LookupClient
@@ -200,4 +201,4 @@ def _has_spare_etcd_pods(ctx: Context, server: Node) -> bool:
     ready_pods = {str(pod) for pod in get_pods(ctx) if pod.ready}
     peers = (members & ready_nodes) - {server.name}
     votes = sum(f"kube-system/etcd-{name}" in ready_pods for name in peers)
-    return len(members) == 1 or 2 * votes > len(members)
+    return len(members) == 1 or votes >= count_quorum(min_voters=len(members))

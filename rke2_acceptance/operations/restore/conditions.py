@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_into_findings
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.health.examination.log_reader import format_log_command
 from rke2_acceptance.operations.restore.actions import Wait
 from rke2_acceptance.operations.restore.scripts import STATE_DIR
@@ -64,7 +65,7 @@ def check_off_servers_are_minority(
     """Yield a finding if the servers that are off or unreachable could form a quorum."""
     intact = {*attempt.off, *unreachable} - attempt.destroyed.keys()
     names = [node.name for node in cluster.etcd_nodes if node.name in intact]
-    if 2 * len(names) > len(cluster.etcd_nodes):
+    if len(names) >= count_quorum(min_voters=len(cluster.etcd_nodes)):
         yield Finding(
             f"{', '.join(names)} could form a quorum, and running agents would follow them",
             details=["make sure that they are powered off, and not just unreachable"],

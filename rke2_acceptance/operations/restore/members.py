@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_into_findings
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore import conditions, scripts, sightings
 from rke2_acceptance.operations.restore.actions import Action, NodeCommand
 
@@ -106,7 +107,8 @@ def _has_crashed_on_old_log(attempt: Attempt, observation: Observation, first: N
     """
     if first.members or first.is_unit_stopped or not attempt.old_peer_ids:
         return False
-    return 2 * len(_list_old_members(attempt, observation)) > len(attempt.old_peer_ids) + 1
+    quorum = count_quorum(min_voters=len(attempt.old_peer_ids) + 1)
+    return len(_list_old_members(attempt, observation)) >= quorum
 
 
 def check_not_overwritten(attempt: Attempt, observation: Observation) -> Iterator[Finding]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore import conditions, members, scripts
 from rke2_acceptance.operations.restore.actions import Action, NodeCommand, Stop, Wait, build_stop
 
@@ -49,12 +50,6 @@ def _list_other_voters(attempt: Attempt, observation: Observation, name: str) ->
     ]
 
 
-def _count_quorum(attempt: Attempt, observation: Observation) -> int:
-    """Return how many voters the cluster needs."""
-    listed = members.list_members(attempt, observation) or ()
-    return sum(not member.is_learner for member in listed) // 2 + 1
-
-
 def check_cluster_can_be_kept(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield the reasons why `abandon` cannot keep the cluster that runs."""
     if not attempt.keeps_data:
@@ -83,7 +78,8 @@ def check_cluster_can_be_kept(attempt: Attempt, observation: Observation) -> Ite
             yield Finding(f"{state.name} has no database of the old cluster")
     has_restarted = "kept-cluster" in first.markers
     others = _list_other_voters(attempt, observation, attempt.server)
-    if not has_restarted and len(others) < _count_quorum(attempt, observation):
+    quorum = count_quorum(members.list_members(attempt, observation) or ())
+    if not has_restarted and len(others) < quorum:
         missing = ", ".join(sorted(names - running)) or "the other voters"
         yield Finding(f"etcd cannot spare {attempt.server} without {missing}")
 
@@ -112,8 +108,9 @@ def _restart_server(attempt: Attempt, observation: Observation, state: NodeState
     """Return the action that restarts one server's control plane, once etcd can spare it."""
     addresses: tuple[str, ...] = ()
     if state.name == attempt.server or members.find_own_member(attempt, observation, state):
-        member_ids = {member.id for member in members.list_members(attempt, observation) or ()}
-        quorum = _count_quorum(attempt, observation)
+        listed = members.list_members(attempt, observation) or ()
+        member_ids = {member.id for member in listed}
+        quorum = count_quorum(listed)
         ready = [
             other
             for other in _list_other_voters(attempt, observation, state.name)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore.positions import read_recorded_members
 from rke2_acceptance.operations.restore.survivors import list_survivors
 
@@ -75,7 +76,7 @@ def check_cannot_be_overwritten(
     """
     intact = attempt.off.keys() - attempt.destroyed.keys()
     names = sorted(intact & attempt.old_peer_ids.keys())
-    if 2 * len(names) <= len(attempt.old_peer_ids) + 1:
+    if len(names) < count_quorum(min_voters=len(attempt.old_peer_ids) + 1):
         return
     hints = [f"to prevent that, restore on {name} with --server={name}" for name in alternatives]
     hints += [

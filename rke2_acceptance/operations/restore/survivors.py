@@ -6,6 +6,7 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.components.etcd.majority import count_quorum
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -53,7 +54,7 @@ def list_servers_with_quorum(observation: Observation) -> list[str]:
     names = []
     for state in servers:
         voters = {member for member in state.members if not member.is_learner}
-        if state.is_api_ready or 2 * len(voters & running) > len(voters):
+        if state.is_api_ready or len(voters & running) >= count_quorum(voters):
             names.append(state.name)
     return names
 

@@ -24,6 +24,7 @@ from rke2_acceptance.cluster.queries.query import Query
 from rke2_acceptance.common.findings.catalog import all_codes_have_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.health import registry
 from rke2_acceptance.operations.health.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.operations.health.context import HealthContext
@@ -250,7 +251,8 @@ def _check_quorum(consistency_facts: Mapping[str, Any]) -> Iterator[Finding]:
     Otherwise accepting the findings about each unreachable member would accept lost quorum.
     """
     for row in consistency_facts.get(VALUES, ()):
-        if row["name"] == "etcd_members_with_leader" and 2 * row["value"] <= row["minimum"]:
+        is_about_leader = row["name"] == "etcd_members_with_leader"
+        if is_about_leader and row["value"] < count_quorum(min_voters=int(row["minimum"])):
             message = f"only {row['value']:g} of {row['minimum']:g} members report a leader"
             yield Finding(
                 message,

@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.query import Query, or_unknown
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.status import (
     check_member,
@@ -77,11 +78,13 @@ def check_quorum_not_lost(roll: RollContext) -> Query[Findings]:
         if isinstance(member, Metrics)
         for _, value in member.series.get("etcd_server_has_leader", ())
     ]
-    is_majority_stopped = bool(servers) and 2 * alarms.count(None) >= len(servers)
+    quorum = count_quorum(min_voters=len(servers))
+    not_stopped = len(servers) - alarms.count(None)
+    is_majority_stopped = bool(servers) and not_stopped < quorum
     if any(has_leader) or not (has_leader or is_majority_stopped):
         return ()
     # The suite may be cut off together with a minority, while the other members still work.
-    is_certain = 2 * (len(has_leader) + alarms.count(None)) >= len(servers)
+    is_certain = not_stopped - len(has_leader) < quorum
     certainty = "has lost" if is_certain else "has probably lost"
     finding = Finding(
         f"etcd {certainty} quorum: no member that can be reached has a leader",

@@ -23,6 +23,7 @@ from rke2_acceptance.cluster.queries.requests import HttpResponse
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated, sanitize
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.status import MemberState, check_member
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
@@ -131,7 +132,7 @@ def check_quorum_without_node(roll: RollContext) -> Query[Findings]:
         return findings
     if not may_be_broken(roll) and (findings := check_leader_and_alarms(members)):
         return findings
-    needed = sum(not member.is_learner for member in members) // 2 + 1
+    needed = count_quorum(members)
     if roll.node.runs_etcd and len(roll.cluster.etcd_nodes) <= 2:
         # The outage cannot be avoided, and `check_no_outage` announces it.
         needed = len(others)

@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Per
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.transport.routes import list_hosts_behind
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.status import check_member
 from rke2_acceptance.operations.roll_checks.etcd import query_members
 from rke2_acceptance.procedures.rolls.events import RollKind
@@ -97,7 +98,7 @@ def check_servers_spared(
         and next(check_member(member, allow_lag=True), None) is None
         for member in members
     )
-    needed = sum(not member.is_learner for member in members) // 2 + 1
+    needed = count_quorum(members)
     if healthy >= needed:
         return ()
     steps = [f"repair {name}, and run this command again without skipping it"]

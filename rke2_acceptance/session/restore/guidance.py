@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import split_into_findings
 from rke2_acceptance.common.messages.text import quote_argument
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.operations.restore.attempt import Attempt
@@ -311,7 +312,8 @@ class _Guidance:
             self._add_statements("--off", silent)
         members = {node.name for node in self._cluster.etcd_nodes}
         off = (members & {*silent, *request.off}) - request.destroyed.keys()
-        if len(off) > len(members) // 2 and "off-majority" not in request.accepted:
+        quorum = count_quorum(min_voters=len(members))
+        if len(off) >= quorum and "off-majority" not in request.accepted:
             self._explain(
                 "If those servers start again, they form a quorum with the old data. By accepting "
                 "off-majority, you take that risk."

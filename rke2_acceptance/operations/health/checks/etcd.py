@@ -20,6 +20,7 @@ from rke2_acceptance.components.etcd.etcd import (
     format_member,
 )
 from rke2_acceptance.components.etcd.leftovers import LeftoverMember, list_leftover_members
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.reclaim import (
     format_etcdctl_for,
@@ -107,6 +108,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
     following = sum(member.has_leader for member in members)
     servers = len(cluster.etcd_nodes)
     ctx.record(Measurement("etcd_members_with_leader", following, minimum=servers))
+    has_quorum = following >= count_quorum(min_voters=servers)
     for member in members:
         if not member.has_leader:
             name = member.node
@@ -117,7 +119,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
                 urgency=Urgency.CLUSTER_DOWN,
                 diagnose=(format_unit_hint(name, "rke2-server"),),
                 # While the others have a leader, only this member is cut off.
-                cause=etcd_member_cause(name) if following > servers // 2 else ETCD_QUORUM_CAUSE,
+                cause=etcd_member_cause(name) if has_quorum else ETCD_QUORUM_CAUSE,
                 symptom_of=("H10.quorum etcd",),
             )
     sample = ctx.query(EtcdStatus).via_all_servers.polling()

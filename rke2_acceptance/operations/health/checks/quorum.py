@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import Lease
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus, EtcdStatus
 from rke2_acceptance.operations.health import causes
@@ -55,7 +56,7 @@ def check_quorum(ctx: HealthContext) -> Iterator[Finding]:
     # A server without a member has no vote that could be missing.
     outages = [outage for outage in outages if all(outage.where != item.where for item in removed)]
     voters = len(servers) - len(removed)
-    has_too_few = voters - len(outages) <= voters // 2
+    has_too_few = voters - len(outages) < count_quorum(min_voters=voters)
     # Hosts that cannot be queried prove nothing by themselves, but survivors without a leader do.
     has_no_leader = bool(members) and not has_leader
     if (has_too_few or has_no_leader) and not _is_api_writing(ctx):
@@ -155,7 +156,7 @@ def _describe_lost_quorum(
 ) -> Finding:
     """Return the finding for lost quorum, which blames the members that do not answer."""
     servers = [node.name for node in ctx.cluster.etcd_nodes]
-    quorum = len(servers) // 2 + 1
+    quorum = count_quorum(min_voters=len(servers))
     silent = [name for name in servers if name not in survivors]
     stopped = [outage.where for outage in outages if outage.code == "H10.stopped"]
     details = [f"etcd is still running on {', '.join(survivors)}"] if survivors else []

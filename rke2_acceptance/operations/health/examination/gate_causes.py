@@ -24,6 +24,7 @@ from rke2_acceptance.cluster.queries.results import Unknown, parse_stdout, requi
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api, Readyz
 from rke2_acceptance.components.nodes.journal import parse_journal
@@ -294,7 +295,7 @@ def _list_lost_majority(causes: Causes, cluster: Cluster) -> list[str]:
     members = [node.name for node in cluster.etcd_nodes if node.name not in causes.absent_nodes]
     faults = (causes.find([Cause.API_DOWN.on(name)]) for name in members)
     lost = [fault.id for fault in faults if fault and fault.code != Cause.API_DOWN]
-    return lost if 2 * len(lost) >= len(members) else []
+    return lost if len(members) - len(lost) < count_quorum(min_voters=len(members)) else []
 
 
 def _add_credentials_cause(

@@ -120,6 +120,13 @@ def as_json(model: type[T]) -> Callable[[str], T]:
     return lambda text: convert_json(parse_json(text), model)
 
 
+def parse_json_or_none(text: str, model: type[T]) -> T | None:
+    """Return the value in the text, or None if it does not match the model."""
+    with suppress(ParseError):
+        return as_json(model)(text)
+    return None
+
+
 def _decode_address(kind: type, value: object) -> Any:
     """Convert a string to an IPv4 address or network. This is msgspec's decoding hook."""
     if kind not in {IPv4Address, IPv4Network} or not isinstance(value, str):

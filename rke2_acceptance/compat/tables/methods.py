@@ -3,6 +3,7 @@
 from typing import Final
 
 METHODS: Final[dict[str, dict[str, str]]] = {
+    "cluster.queries.host.iproute:Route": {"connected": "is_connected", "default": "is_default"},
     "components.argocd.drift:DriftDrill": {"conduct": "run"},
     "components.argocd.drift_edit:ConfigMap": {
         "desired": "labels_and_data",
@@ -60,7 +61,6 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "values": "expand_values",
     },
     "components.ceph.network.ping:Pings": {"plain": "to_monitors", "sized": "mtu_probes"},
-    "components.ceph.network.routes:Route": {"connected": "is_connected", "default": "is_default"},
     "components.ceph.network.routes:Routes": {"of_gateway": "on_gateway", "of_nodes": "on_nodes"},
     "components.ceph.network.ping:ReversePathFilter": {"filters": "settings"},
     "components.ceph.network.ping:RpFilterSettings": {"effective": "get_effective_value"},

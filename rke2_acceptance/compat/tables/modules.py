@@ -59,6 +59,7 @@ MODULES: Final[dict[str, str | tuple[str, ...]]] = {
     "reach": "cluster.transport",
     "reach.asker": "cluster.transport.remote_client",
     "reach.copying": "cluster.transport.copy_plan",
+    "operations.network.iproute": "cluster.queries.host.iproute",
     "procedures.rolls.checks": "operations.roll_checks",
     "short_lived": "drills.sandbox",
     "short_lived.scheduling": "drills.sandbox.sandbox",

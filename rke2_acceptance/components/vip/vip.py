@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Annotated, Any, Literal
-
-from msgspec import Meta
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -15,9 +12,9 @@ from rke2_acceptance.cluster.queries.findings import (
     Wait,
     combine_findings,
 )
+from rke2_acceptance.cluster.queries.host.iproute import parse_links
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
-from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_consistently
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.cluster.queries.results import (
@@ -38,6 +35,7 @@ from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+    from ipaddress import IPv4Address
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
 
@@ -46,17 +44,6 @@ _CHECK_VRRP = (
     "if it runs on each holder, check VRRP: router ID, peers, IP protocol 112"
 )
 _CHECK_SCRIPT = "it should have given the VIP up: look at its check script, whose weight must be 0"
-
-
-class _Address(JsonModel, frozen=True):
-    family: Literal["inet"]
-    local: IPv4Address
-    prefixlen: Annotated[int, Meta(ge=0, le=32)]
-
-
-class _Link(JsonModel, frozen=True, rename=None):
-    ifname: str
-    addr_info: list[_Address]
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,15 +122,11 @@ class Vip(Observer):
 
 
 def parse_interface_addresses(text: str) -> tuple[InterfaceAddress, ...]:
-    """Parse the output of `ip -j -4 addr show` into addresses.
-
-    Links that `ip` filtered out appear as empty objects. A running host has at least one address.
-    """
-    links = [convert_json(item, _Link) for item in as_json(list[dict[str, Any]])(text) if item]
+    """Parse the output of `ip -j -4 addr show`. A running host has at least one address."""
     addresses = [
-        InterfaceAddress(link.ifname, address.local, address.prefixlen)
-        for link in links
-        for address in link.addr_info
+        InterfaceAddress(link.ifname, address.ip, address.network.prefixlen)
+        for link in parse_links(text, "addr_info")
+        for address in (entry.require_ipv4() for entry in link.addr_info)
     ]
     if not addresses:
         raise ParseError("no address is listed")

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.host.iproute import parse_oneline_addresses
 from rke2_acceptance.cluster.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
 from rke2_acceptance.cluster.queries.kube.lists import read_pages, request_list
 from rke2_acceptance.cluster.queries.kube.model import decode_page
@@ -108,9 +109,7 @@ def parse_host_facts(text: str) -> HostFacts:
     units = {block["Id"].removesuffix(".service"): block for block in blocks if "Id" in block}
     if not units:
         raise ParseError("systemctl described no unit")
-    return HostFacts(
-        machine_id.strip(), frozenset(re.findall(r" inet6? ([0-9a-f:.]+)", addresses)), units
-    )
+    return HostFacts(machine_id.strip(), parse_oneline_addresses(addresses), units)
 
 
 class ApiUnavailableError(InconclusiveError):

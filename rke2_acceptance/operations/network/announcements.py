@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 from msgspec import field
 
 from rke2_acceptance.cluster.inventory.parts import Cni
-from rke2_acceptance.cluster.queries.json_models import JsonModel
-from rke2_acceptance.operations.network import iproute
+from rke2_acceptance.cluster.queries.host.iproute import Address
+from rke2_acceptance.cluster.queries.json_models import JsonModel, parse_json_or_none
 from rke2_acceptance.operations.network.pods import index_by_family
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class Announcement:
 
 class _BackendData(JsonModel, frozen=True):
     vni: int = field(name="VNI", default=1)
-    mac: iproute.Address = field(name="VtepMAC", default="")
+    mac: Address = field(name="VtepMAC", default="")
 
 
 def read_announcement(node: RegisteredNode, cni: Cni, family: int) -> Announcement:
@@ -57,7 +57,7 @@ def read_announcement(node: RegisteredNode, cni: Cni, family: int) -> Announceme
         endpoint_key, data_key = _FLANNEL_KEYS[family]
         endpoint = annotations.get(f"flannel.alpha.coreos.com/{endpoint_key}", "")
         data = annotations.get(f"flannel.alpha.coreos.com/{data_key}", "")
-        backend = iproute.parse_json(data, _BackendData) or backend
+        backend = parse_json_or_none(data, _BackendData) or backend
     endpoint = index_by_family([endpoint]).get(family, "")
     first_address = index_by_family(reversed(node.valid_addresses)).get(family, "")
     return Announcement(

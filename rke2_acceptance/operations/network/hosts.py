@@ -7,14 +7,15 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
+from rke2_acceptance.cluster.queries.host import iproute
 from rke2_acceptance.cluster.queries.host.forwarding import (
     FORWARDING_SETTINGS,
     READ_FORWARDING_COMMANDS,
 )
+from rke2_acceptance.cluster.queries.json_models import parse_json_or_none
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.operations.network import iproute
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -140,7 +141,7 @@ class HostNetworks(Observer):
             devices = _get_output(
                 (yield self.command_on(node.name, "nmcli -t -f DEVICE,STATE device"))
             )
-        interfaces = iproute.parse_links(addresses) or []
+        interfaces = iproute.find_links(addresses)
         own_addresses = set(map(str, node.ip_addresses))
         interface = next(
             (
@@ -161,7 +162,7 @@ class HostNetworks(Observer):
             ),
             runs_firewalld=states.get("firewalld") == "active",
             managed_interfaces=find_managed_interfaces(devices),
-            tunnels=_select_tunnels(iproute.parse_links(links) or ()),
+            tunnels=_select_tunnels(iproute.find_links(links)),
             addresses={
                 address.local: link.ifname
                 for link in interfaces
@@ -169,14 +170,15 @@ class HostNetworks(Observer):
                 if address.scope != "link"
             },
             routes={
-                key: iproute.parse_route(_get_output(result)) for key, result in routes.items()
+                address: iproute.find_route(_get_output(result), 6 if ":" in address else 4)
+                for address, result in routes.items()
             },
         )
         return (yield from self._add_entries(node.name, host))
 
     def _add_entries(self, node: str, host: HostNetwork) -> Query[HostNetwork]:
         """Return the settings with the entries of the VXLAN devices that the routes use."""
-        used = {route.dev for route in host.routes.values() if route}
+        used = {route.device for route in host.routes.values() if route}
         devices = [
             link.ifname
             for link in host.tunnels
@@ -189,10 +191,10 @@ class HostNetworks(Observer):
                 self.command_on(node, f"ip -j neigh show dev {device}"),
                 self.command_on(node, f"{_BRIDGE} -j fdb show dev {device}"),
             ]
-            hops = iproute.parse_json(_get_output(neighbor_result), list[iproute.Neighbor])
+            hops = parse_json_or_none(_get_output(neighbor_result), list[iproute.Neighbor])
             if hops is not None:
                 neighbors[device] = {hop.dst: hop.lladdr for hop in hops}
-            entries = iproute.parse_json(_get_output(entry_result), list[iproute.ForwardingEntry])
+            entries = parse_json_or_none(_get_output(entry_result), list[iproute.ForwardingEntry])
             if entries is not None:
                 forwarding_entries[device] = {entry.mac: entry.dst for entry in entries}
         return replace(host, neighbors=neighbors, forwarding_entries=forwarding_entries)
@@ -216,8 +218,8 @@ def _select_tunnels(links: Sequence[iproute.Link]) -> list[iproute.Link]:
 
 def find_backend(text: str) -> Backend | None:
     """Return the backend according to `ip -d -j link show`, or None if that cannot be parsed."""
-    links = iproute.parse_links(text)
-    candidates = [link for link in _select_tunnels(links or ()) if "UP" in link.flags]
+    links = iproute.find_links(text)
+    candidates = [link for link in _select_tunnels(links) if "UP" in link.flags]
     for kind, (name, overhead) in _TUNNELS.items():
         for link in candidates:
             if link.linkinfo.info_kind != kind:

@@ -20,7 +20,7 @@ from rke2_acceptance.operations.network.hosts import HostNetwork
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from rke2_acceptance.operations.network.iproute import Link, Route
+    from rke2_acceptance.cluster.queries.host.iproute import Link, Route
 
 _AGENT_PODS: Final = {
     Cni.CANAL: ("kube-system", "k8s-app=canal"),
@@ -74,7 +74,7 @@ class _End:
     @property
     def tunnel(self) -> Link | None:
         """Return the tunnel device through which it sends to the other end."""
-        names = (self.route.dev if self.route else "", *_CILIUM_TUNNELS)
+        names = (self.route.device if self.route else "", *_CILIUM_TUNNELS)
         return next(filter(None, map(self.host.find_tunnel, names)), None)
 
 
@@ -280,16 +280,16 @@ class _Comparison:
     def _check_route(self, end: _End, peer: _End) -> Iterator[TunnelFault]:
         """Yield a fault if the node does not route the peer's pods to the peer."""
         route = end.route
-        if route is None or end.host.backend is None or end.host.find_tunnel(route.dev):
+        if route is None or end.host.backend is None or end.host.find_tunnel(route.device):
             return
         # With Cilium's tunnel, only the host's own traffic follows routes.
         if end.tunnel and self.explanation.symptom is Symptom.BLOCKED:
             return
-        if route.is_specific:
+        if not route.is_default:
             yield from self._check_competing_route(end, peer, route)
             return
-        if peer.route and peer.route.is_specific:
-            comparison = f"{peer.name} has a route for the other direction, {peer.route.dst}"
+        if peer.route and not peer.route.is_default:
+            comparison = f"{peer.name} has a route for the other direction, {peer.route.network}"
         elif end.host.backend.interface and self.evidence.cni is not Cni.CILIUM:
             comparison = f"the packets of {end.name} bypass its tunnel {end.host.backend.interface}"
         else:
@@ -316,12 +316,13 @@ class _Comparison:
     def _check_competing_route(self, end: _End, peer: _End, route: Route) -> Iterator[TunnelFault]:
         """Yield a fault if a route leads elsewhere, although the peer uses a tunnel."""
         # Calico and Flannel can skip the tunnel for a peer on the same subnet.
-        is_direct = route.gateway in peer.host.addresses
-        if peer.tunnel and route.dev and not is_direct and not end.tunnel:
+        is_direct = str(route.gateway) in peer.host.addresses
+        if peer.tunnel and route.device and not is_direct and not end.tunnel:
             yield TunnelFault(
                 end.name,
                 f"{end.name} has no route through its tunnel to the pods on {peer.name}",
-                f"it uses {route.dst} on {route.dev}, but {peer.name} uses {peer.tunnel.ifname}",
+                f"it uses {route.network} on {route.device}, "
+                f"but {peer.name} uses {peer.tunnel.ifname}",
                 "the plugin's route is gone, or a VPN or another network overlaps the pod range",
                 [f"on {end.name}: ip route get fibmatch {peer.pod_address}"],
                 ["keep other networks out of the pod range", *self._advise_restart(end.name)],
@@ -336,7 +337,7 @@ class _Comparison:
             return
         name = end.tunnel.ifname
         if (neighbors := end.host.neighbors.get(name)) is not None:
-            found = neighbors.get(end.route.gateway, "")
+            found = neighbors.get(str(end.route.gateway), "")
             if found != mac:
                 command = f"ip neigh show dev {name}"
                 yield self._describe_entry(end, peer, "neighbor entry", (found, mac), command)

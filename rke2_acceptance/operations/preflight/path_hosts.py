@@ -50,8 +50,8 @@ def build_path_host(machine: Machine) -> PathHost:
         # Some clouds give a private interface a /32, and a route to the rest of its network.
         for route in machine.host.facts.routes[machine.address.version]:
             for own, device in addresses.items():
-                if device == route.dev and route.dst != "default" and own in ip_network(route.dst):
-                    networks.setdefault(ip_network(route.dst), own.ip)
+                if device == route.device and not route.is_default and own in route.network:
+                    networks.setdefault(route.network, own.ip)
     subnet = next((own.network for own in addresses if own.ip == machine.address), None)
     if subnet and subnet.num_addresses > 1:
         networks[subnet] = machine.address

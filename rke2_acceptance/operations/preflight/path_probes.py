@@ -10,9 +10,9 @@ from functools import cache
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.host import iproute
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult, classify_connect_error
 from rke2_acceptance.cluster.queries.results import ParseError
-from rke2_acceptance.operations.network import iproute
 from rke2_acceptance.operations.preflight.path_plan import TCP, UDP
 from rke2_acceptance.operations.preflight.path_search import Burst
 
@@ -56,10 +56,10 @@ class Reading:
 def parse_interface(text: str, address: IpAddress) -> Interface | None:
     """Parse the output of `INSPECT_COMMAND`. Return None if the host does not have the address."""
     addresses, _, rest = text.partition("\n")
-    links = iproute.parse_links(addresses)
-    if links is None:
+    links = iproute.find_links(addresses)
+    if not links:
         raise ParseError("expected a list of interfaces")
-    routes = iproute.parse_json(rest.partition("\n")[0], list[iproute.Route]) or []
+    route = iproute.find_route(rest.partition("\n")[0])
     listening = frozenset(
         (protocol.upper(), int(port))
         for protocol, local, port in _SOCKET.findall(rest)
@@ -67,7 +67,7 @@ def parse_interface(text: str, address: IpAddress) -> Interface | None:
     )
     for link in links:
         if link.mtu and any(entry.local == str(address) for entry in link.addr_info):
-            has_default_route = not routes or routes[0].dev in {"", link.ifname}
+            has_default_route = route is None or route.device in {"", link.ifname}
             return Interface(link.mtu, has_default_route, listening)
     return None
 

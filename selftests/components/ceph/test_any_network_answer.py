@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.iproute import parse_next_hops
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
 from rke2_acceptance.components.ceph.network.ceph_routing import parse_routing_variables
@@ -19,7 +20,6 @@ from rke2_acceptance.components.ceph.network.routes import (
     check_gateway_routes,
     check_no_ceph_network_overlap,
     parse_interfaces,
-    parse_routes,
     parse_single_route,
 )
 from selftests.components.ceph.test_network_verdicts import (
@@ -66,8 +66,8 @@ def get_verdicts(gateway, node, lookup):
     """Return the verdicts of F1.gw and F1.f for these routing tables and this route lookup."""
     addresses = [MONITOR, *(host.address for host in CLUSTER.nodes)]
     lookups = dict.fromkeys(addresses, parse_single_route(lookup))
-    gateway_routes = HostRoutes("wetopi-natgw01", parse_routes(gateway), lookups)
-    node_routes = [HostRoutes(host.name, parse_routes(node), lookups) for host in CLUSTER.nodes]
+    gateway_routes = HostRoutes("wetopi-natgw01", parse_next_hops(gateway), lookups)
+    node_routes = [HostRoutes(host.name, parse_next_hops(node), lookups) for host in CLUSTER.nodes]
     routing = ROUTING
     return (
         get_check_verdict(

@@ -7,13 +7,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.iproute import parse_next_hops
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.firewall import (
     check_ceph_traffic_forwarded,
     check_nat_limited_to_wan,
 )
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
-from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
+from rke2_acceptance.components.ceph.network.routes import HostRoutes
 from rke2_acceptance.components.ceph.new_nic import check_plan_adds_one_nic, summarize_tofu_plan
 from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.ceph.network import CephLan
@@ -62,7 +63,7 @@ RULES["nftables"] += [
     *dispatch(["eth1", {"jump": {"target": "x"}}]),
 ]
 RULES["nftables"] += inward({"vmap": {"key": TOGETHER, "data": "@disp"}}, target("SAME"))
-TABLE = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
+TABLE = parse_next_hops('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
 
 
 @settings(max_examples=150, deadline=None)

@@ -4,11 +4,12 @@ import json
 
 import pytest
 
+from rke2_acceptance.cluster.queries.host.iproute import parse_next_hops
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.network.firewall import check_nat_limited_to_wan
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
-from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
+from rke2_acceptance.components.ceph.network.routes import HostRoutes
 from selftests.components.ceph.test_forwarding import CLUSTER, LAN, SADDR, match, target
 from selftests.components.gate_runner import get_check_verdict
 
@@ -132,7 +133,7 @@ IPV6_MASQUERADE = [
     ],
 )  # fmt: skip
 def test_nat(rules, verdict):
-    table = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
+    table = parse_next_hops('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
     host_routes = HostRoutes("wetopi-natgw01", table, {})
     assert (
         get_check_verdict(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER)) == verdict
@@ -145,7 +146,7 @@ def test_nat_is_inconclusive_without_exactly_one_wan():
         '{"gateway":"203.0.113.1","dev":"eth1","weight":1,"flags":[]},'
         '{"gateway":"203.0.113.9","dev":"eth3","weight":1,"flags":[]}]}]'
     )
-    for table in ((), parse_routes(multipath), Unknown("nobody there")):
+    for table in ((), parse_next_hops(multipath), Unknown("nobody there")):
         host_routes = HostRoutes("wetopi-natgw01", table, {})
         with pytest.raises(InconclusiveError):
             check_nat_limited_to_wan(nat([WAN, MASQUERADE]), host_routes, CLUSTER)
@@ -161,6 +162,6 @@ def test_nat_is_inconclusive_without_exactly_one_wan():
 )
 def test_an_interface_to_the_nodes_or_ceph_is_not_the_wan(device, routes):
     default = f'{{"dst":"default","gateway":"192.0.2.1","dev":"{device}","flags":[]}}'
-    host_routes = HostRoutes("wetopi-natgw01", parse_routes(f"[{default}{routes}]"), {})
+    host_routes = HostRoutes("wetopi-natgw01", parse_next_hops(f"[{default}{routes}]"), {})
     with pytest.raises(InconclusiveError, match=f"uses {device}, which leads to"):
         check_nat_limited_to_wan(nat([match(OIFNAME, device), MASQUERADE]), host_routes, CLUSTER)

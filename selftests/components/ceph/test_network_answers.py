@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.queries.host.iproute import parse_next_hops
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
@@ -23,7 +24,6 @@ from rke2_acceptance.components.ceph.network.ping import (
 )
 from rke2_acceptance.components.ceph.network.routes import (
     parse_interfaces,
-    parse_routes,
     parse_single_route,
 )
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
@@ -36,7 +36,7 @@ PARSERS = [
     parse_interfaces,
     parse_tofu_plan,
     parse_arping,
-    parse_routes,
+    parse_next_hops,
     parse_ruleset,
     parse_routing_variables,
     parse_tracepath,
@@ -185,15 +185,17 @@ def test_a_route_of_each_kind():
         '{"type":"unreachable","dst":"192.168.97.0/24","flags":[]},'
         '{"dst":"192.168.96.10","dev":"eth2","scope":"link","flags":["linkdown"]}]'
     )
-    first, second, third = parse_routes(text)
+    first, second, third = parse_next_hops(text)
     assert first.is_default
     assert (second.kind, second.device) == ("unreachable", "")
     assert str(third) == "192.168.96.10/32 dev eth2 linkdown"
-    assert parse_routes("") == ()
+    assert parse_next_hops("") == ()
 
 
 def test_interface_names_are_sanitized():
-    (route,) = parse_routes('[{"dst":"192.168.96.10","dev":"eth\\u001b[2J\\n","type":"\\u0007"}]')
+    (route,) = parse_next_hops(
+        '[{"dst":"192.168.96.10","dev":"eth\\u001b[2J\\n","type":"\\u0007"}]'
+    )
     assert str(route) == r"\x07 192.168.96.10/32 dev eth\x1b[2J\n"
 
 

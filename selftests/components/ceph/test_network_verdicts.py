@@ -5,6 +5,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
+from rke2_acceptance.cluster.queries.host.iproute import parse_next_hops
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -34,7 +35,6 @@ from rke2_acceptance.components.ceph.network.routes import (
     NoRoute,
     check_gateway_routes,
     parse_interfaces,
-    parse_routes,
 )
 from rke2_acceptance.components.nodes.network import PingResult
 from selftests.components.gate_runner import get_check_verdict
@@ -101,7 +101,7 @@ def test_a_node_that_was_not_probed_is_inconclusive():
 
 
 def route(text):
-    return parse_routes(text)[0]
+    return parse_next_hops(text)[0]
 
 
 THROUGH = route('[{"dst":"192.168.96.10","gateway":"10.72.0.2","dev":"eth0"}]')
@@ -168,7 +168,7 @@ def test_the_gateways_connected_route(text, verdict):
     lookups |= {
         node.address: route(template % (node.address, "eth0", GATEWAY)) for node in CLUSTER.nodes
     }
-    table = Unknown("not asked") if text is None else parse_routes(text)
+    table = Unknown("not asked") if text is None else parse_next_hops(text)
     host_routes = HostRoutes("wetopi-natgw01", table, lookups)
     assert (
         get_check_verdict(lambda: check_gateway_routes(host_routes, INTERFACES, ROUTING, CLUSTER))

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import partial
-from ipaddress import IPv4Address, IPv4Network
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
-
-from msgspec import UNSET, UnsetType
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.host.iproute import Route, parse_links, parse_next_hops
 from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
-from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
@@ -23,7 +20,6 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
     require_ceph_network,
@@ -42,43 +38,12 @@ from rke2_acceptance.components.preconditions.group_variables import (
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
+    from ipaddress import IPv4Address, IPv4Network
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway
     from rke2_acceptance.cluster.queries.requests import Result
 
-_MAX_ROUTE_LENGTH: Final = 200
-_DEFAULT_NETWORK: Final = IPv4Network("0.0.0.0/0")
 _NO_ROUTE_ERRORS: Final = ("Network is unreachable", "No route to host", "Invalid argument")
-
-
-class Route(NamedTuple):
-    """A routing table entry, or the route that the kernel selects for an address."""
-
-    network: IPv4Network
-    kind: str  # `unicast`, or `unreachable`, `blackhole` and the like
-    device: str
-    gateway: IPv4Address | None
-    source: IPv4Address | None
-    flags: tuple[str, ...]
-    scope: str = ""
-
-    @property
-    def is_default(self) -> bool:
-        """Return whether this is a default route."""
-        return self.network == _DEFAULT_NETWORK
-
-    @property
-    def is_connected(self) -> bool:
-        """Return whether this is a directly connected route, without a gateway."""
-        return self.kind == "unicast" and self.gateway is None
-
-    def __str__(self) -> str:
-        kind = "" if self.kind == "unicast" else f"{self.kind} "
-        parts = {"via": self.gateway, "dev": self.device, "src": self.source}
-        fields = [f"{keyword} {value}" for keyword, value in parts.items() if value]
-        return sanitize(
-            " ".join([f"{kind}{self.network}", *fields, *self.flags]), _MAX_ROUTE_LENGTH
-        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,54 +107,12 @@ class Routes(Observer):
             target: value_or_unknown(partial(parse_route_lookup, result))
             for target, result in results.items()
         }
-        return HostRoutes(host, parse_or_unknown(table, parse_routes), lookups)
-
-
-class _NextHop(JsonModel, frozen=True):
-    dev: str = ""
-    gateway: IPv4Address | UnsetType = UNSET
-
-
-class _Route(_NextHop, frozen=True, kw_only=True):
-    dst: str
-    type: str = "unicast"
-    prefsrc: IPv4Address | UnsetType = UNSET
-    scope: str = ""
-    flags: tuple[str, ...] = ()
-    nexthops: tuple[_NextHop, ...] = ()
-
-
-class _Address(JsonModel, frozen=True):
-    local: IPv4Address
-    prefixlen: int
-
-
-class _Link(JsonModel, frozen=True, rename=None):
-    ifname: str
-    flags: tuple[str, ...]
-    addr_info: tuple[_Address, ...]
-
-
-def parse_routes(text: str) -> tuple[Route, ...]:
-    """Parse `ip -j -4 route` into one route per next hop. Empty output means no routes."""
-    return tuple(
-        Route(
-            _DEFAULT_NETWORK if route.dst == "default" else convert_json(route.dst, IPv4Network),
-            route.type,
-            hop.dev,
-            None if hop.gateway is UNSET else hop.gateway,
-            None if route.prefsrc is UNSET else route.prefsrc,
-            route.flags,
-            route.scope,
-        )
-        for route in (as_json(list[_Route])(text) if text.strip() else ())
-        for hop in route.nexthops or (route,)
-    )
+        return HostRoutes(host, parse_or_unknown(table, parse_next_hops), lookups)
 
 
 def parse_single_route(text: str) -> Route:
     """Parse the output of `ip -j route get ADDRESS`, which must contain exactly one route."""
-    routes = parse_routes(text)
+    routes = parse_next_hops(text)
     if len(routes) != 1:
         raise ParseError(f"expected 1 route, got {len(routes)}")
     return routes[0]
@@ -210,17 +133,19 @@ def parse_route_lookup(result: Result) -> Route | NoRoute:
 
 
 def parse_interfaces(text: str) -> tuple[Interface, ...]:
-    """Parse `ip -j -4 addr`. Older versions print `{}` for an interface without IPv4."""
-    links = [convert_json(entry, _Link) for entry in as_json(list[Any])(text) if entry != {}]
+    """Parse the output of `ip -j -4 addr`."""
+    links = parse_links(text, "flags", "addr_info")
     if not links:
         raise ParseError("no interfaces are listed")
-    return tuple(map(_to_interface, links))
-
-
-def _to_interface(link: _Link) -> Interface:
-    """Convert a link from the JSON output of `ip` to an Interface."""
-    addresses = tuple(address.local for address in link.addr_info)
-    return Interface(link.ifname, "UP" in link.flags, addresses, "NO-CARRIER" not in link.flags)
+    return tuple(
+        Interface(
+            name=link.ifname,
+            up="UP" in link.flags,
+            addresses=tuple(address.require_ipv4().ip for address in link.addr_info),
+            carrier="NO-CARRIER" not in link.flags,
+        )
+        for link in links
+    )
 
 
 def find_lan_interface(interfaces: Sequence[Interface], gateway: Gateway) -> str:
@@ -325,7 +250,9 @@ def check_no_ceph_network_overlap(
             if not route.is_default
             and route.network.overlaps(network)
             # F1 itself creates the routes through the gateway and on its Ceph interface.
-            and not (route.network.subnet_of(network) and route.gateway in gateway_addresses)
+            and not (
+                route.network.prefixlen >= network.prefixlen and route.gateway in gateway_addresses
+            )
             and not (
                 host_routes is gateway_routes
                 and route.network == network

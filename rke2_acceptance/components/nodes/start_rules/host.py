@@ -89,9 +89,8 @@ class Host:
     def default_address(self) -> str:
         """Return the address that RKE2 chooses without `node-ip`, or "" if there is none."""
         for version, routes in self.facts.routes.items():
-            defaults = [route for route in routes if route.dst == "default"]
-            for route in sorted(defaults, key=lambda route: route.metric):
+            for route in (route for route in routes if route.is_default):
                 for address, device in self.facts.addresses.items():
-                    if device == route.dev and address.version == version:
+                    if device == route.device and address.version == version:
                         return str(address.ip)
         return ""

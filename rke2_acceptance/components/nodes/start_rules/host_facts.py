@@ -11,8 +11,8 @@ from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
+from rke2_acceptance.cluster.queries.host.iproute import Route, parse_links, parse_routes
 from rke2_acceptance.cluster.queries.host.units import Unit, get_rke2_unit_name, parse_unit
-from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import ParseError, require_success
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
@@ -51,25 +51,6 @@ _LISTENER: Final = re.compile(
 )
 
 
-class _Address(JsonModel, frozen=True):
-    local: str = ""
-    prefixlen: int = 0
-    scope: str = ""
-
-
-class _Interface(JsonModel, frozen=True, rename=None):
-    ifname: str = ""
-    addr_info: tuple[_Address, ...] = ()
-
-
-class Route(JsonModel, frozen=True):
-    """An entry of the main routing table. One with several next hops has no `dev`."""
-
-    dst: str = ""
-    dev: str = ""
-    metric: int = 0
-
-
 class Listener(NamedTuple):
     """A listening TCP socket. `service` is the unit of its process, or "" if that is in a pod."""
 
@@ -83,11 +64,11 @@ class Listener(NamedTuple):
 def parse_addresses(text: str) -> Addresses:
     """Return the device of each address in `ip -j addr`, except loopback and link-local ones."""
     devices = {}
-    for link in as_json(list[_Interface])(text):
+    for link in parse_links(text):
         for entry in link.addr_info:
             with suppress(ValueError):
                 if entry.scope not in {"host", "link"}:
-                    devices[ip_interface(f"{entry.local}/{entry.prefixlen}")] = link.ifname
+                    devices[ip_interface(f"{entry.local}/{entry.prefixlen or 0}")] = link.ifname
     return devices
 
 
@@ -148,15 +129,14 @@ class HostFacts:
     @cached_property
     def routes(self) -> dict[int, list[Route]]:
         """Return the routes by IP version. Without IPv6, `ip -6` fails or prints nothing."""
-        parse = as_json(list[Route])
         ipv6 = self.get_text("ipv6-routes", 1, 2)
-        return {4: parse(self.get_text("ipv4-routes")), 6: parse(ipv6 or "[]")}
+        return {4: parse_routes(self.get_text("ipv4-routes")), 6: parse_routes(ipv6 or "[]", 6)}
 
     @property
     def routed_versions(self) -> set[int]:
         """Return the IP versions that have a default route."""
         tables = self.routes.items()
-        return {version for version, routes in tables for route in routes if route.dst == "default"}
+        return {version for version, routes in tables for route in routes if route.is_default}
 
     @property
     def listeners(self) -> list[Listener]:

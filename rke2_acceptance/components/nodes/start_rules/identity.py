@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
-from rke2_acceptance.cluster.queries.json_models import as_json
+from rke2_acceptance.cluster.queries.host.iproute import Route, parse_routes
 from rke2_acceptance.cluster.queries.query import Observer, Query
 from rke2_acceptance.cluster.queries.results import (
     excerpt,
@@ -31,7 +31,6 @@ from rke2_acceptance.components.nodes.setting_values import (
 )
 from rke2_acceptance.components.nodes.start_rules.host_facts import (
     Addresses,
-    Route,
     parse_addresses,
 )
 
@@ -73,7 +72,7 @@ def check_identity(
         for finding in check_node_ip_present(startup.values, addresses, startup.locate("node-ip")):
             yield Finding(finding, level=Level.WARN if may_work else Level.FAIL)
     elif registered and "bind-address" not in startup.values:
-        table = parse_stdout(require_success(routes), as_json(list[Route]))
+        table = parse_stdout(require_success(routes), parse_routes)
         yield from _check_default_address(node, startup, registered, addresses, table)
 
 
@@ -197,8 +196,7 @@ def _check_default_address(
     """Yield a finding if RKE2 would pick another address, which is that of the default route."""
     chosen = registered.get_annotation("rke2.io/internal-ip") or ""
     known = [*filter(None, chosen.split(",")), *registered.valid_addresses]
-    defaults = [route for route in routes if route.dst == "default"]
-    device = min(defaults, key=lambda route: route.metric, default=Route()).dev
+    device = next((route.device for route in routes if route.is_default), "")
     preferred = {str(address.ip) for address in addresses if addresses[address] == device}
     candidates = preferred or {str(address.ip) for address in addresses}
     if known and candidates.isdisjoint(known):

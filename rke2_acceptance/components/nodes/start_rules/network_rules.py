@@ -173,11 +173,11 @@ def check_ranges_distinct(host: Host) -> Iterator[Finding]:
         return
     facts = host.facts
     resolvers = " ".join(facts.get_matches("resolvers").values()).split()
-    routes = [route for routes in facts.routes.values() for route in routes if route.dev]
+    routes = [route for routes in facts.routes.values() for route in routes if route.device]
     addresses = facts.addresses.items()
     in_use = {
         "its address": [str(at.ip) for at, device in addresses if _is_foreign(device)],
-        "its route to": [route.dst for route in routes if _is_foreign(route.dev)],
+        "its route to": [str(route.network) for route in routes if _is_foreign(route.device)],
         "its resolver": resolvers,
     }
     services = {"`service-cidr`": _get_ranges(values, "service-cidr")} if host.is_server else {}

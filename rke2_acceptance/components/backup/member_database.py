@@ -54,6 +54,7 @@ class DatabasePosition:
         """Return whether the two have a member in common, so that their indexes are comparable.
 
         A reset can keep the ids of the cluster and of a member, but gives that member a new name.
+        A database from before that reset can have a higher index than the present one.
         """
         members = {(member.id, member.name) for member in self.members}
         return any((member.id, member.name) in members for member in other.members)

@@ -1,4 +1,8 @@
-"""Runs all checks of one snapshot and one token. This needs neither a cluster nor etcd."""
+"""Runs all checks of one snapshot and one token. This needs neither a cluster nor etcd.
+
+etcd has no checksums for values, so damage that a value had before the snapshot can go unnoticed.
+Fields that these checks do not know are ignored.
+"""
 
 from __future__ import annotations
 

@@ -322,6 +322,7 @@ class _Restore:
         ]
         killed = [state for state in running if self._needs_killall(state)]
         yield build_stop(finding for state in killed for finding in self._check_killall(state))
+        # Until RKE2 starts again, a server's pods can block, because nothing reads their logs.
         note = "The API goes down. All other pods keep running, on the servers and on the agents."
         if killed:
             note = "rke2-killall.sh ends every pod on the nodes that run it."

@@ -3,6 +3,8 @@
 The reset turns etcd's revision back, so a watch from before it can stall without an error. The same
 happens to every client of a server that was off and comes back with its old database. Each such
 return begins a new round of restarts, and each node records the latest round that it has had.
+The restored cluster marks the agents that follow such a server as NotReady, so a Service can refuse
+connections for a moment when they come back.
 """
 
 from __future__ import annotations
@@ -144,7 +146,8 @@ def build_platform_restart(
     """Return the action that restarts the platform's containers where RKE2 runs again.
 
     A part that is not Ready on one node is left out on all others. The remaining parts go on,
-    because it may be waiting for one of them.
+    because it may be waiting for one of them. Each node waits until its restarted pods are Ready,
+    so only a part whose replicas are all on one node is briefly down.
 
     Args:
         attempt: The restore.

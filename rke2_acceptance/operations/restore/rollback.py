@@ -118,6 +118,7 @@ def list_drains(attempt: Attempt, observation: Observation) -> Iterator[Decision
         'To skip the drain, add `--accept="undrained: REASON" --authorize=NAME`.'
     )
     servers = _list_api_servers(attempt, observation)
+    # kubectl evicts nothing from a node that has a pod without a controller.
     arguments = (str(seconds_per_node), str(_PARALLEL_DRAINS), *names)
     yield build_action("Drain all nodes", servers[:1], "drain", *arguments, note=note)
 

@@ -6,7 +6,10 @@ from rke2_acceptance.procedures.model.gate import Step
 
 
 class Phase(Step):
-    """The runbook's phases in execution order."""
+    """The runbook's phases in execution order.
+
+    D2 and W need Ready workers, so they follow E and D. One run of the playbook may apply B and C.
+    """
 
     ZERO = "0"
     B = "B"

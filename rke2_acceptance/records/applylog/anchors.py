@@ -3,7 +3,7 @@
 A hash chain alone only proves that its lines belong together, because anyone who can write the file
 can also recompute the chain. Each report therefore contains the head at the time it was written,
 and for a real cluster the bastion stores the heads of each run. A log that was rewritten disagrees
-with at least one of them.
+with at least one of them. A signature would not help, because the same person would hold the key.
 """
 
 import fnmatch

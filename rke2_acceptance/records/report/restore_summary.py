@@ -70,7 +70,11 @@ def format_status_line(restore: LoggedRestore) -> str:
 
 
 def compute_max_downtime(restore: LoggedRestore) -> int | None:
-    """Return an upper bound of the API's downtime in seconds, or None if there is none."""
+    """Return an upper bound of the API's downtime in seconds, or None if there is none.
+
+    It lasts from the first server's stop until a step finds an API server ready. It leaves out
+    other interruptions between two steps, and those of a VIP or a load balancer.
+    """
     outage = restore.outage
     if outage.noticed_at:
         return _count_seconds(outage.ready_before, outage.ready_again)

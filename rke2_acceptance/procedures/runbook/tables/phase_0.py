@@ -5,7 +5,8 @@ checked too, but block nothing.
 
 All gates except 0.8 are about the workstation, people or the underlying machines. Their verdicts
 therefore remain valid after a restore, which makes every earlier PASS about the cluster's state
-stale, and also when the cluster cannot be identified.
+stale, and also when the cluster cannot be identified. Otherwise a broken first server would block
+the gates of phase B instead of failing them.
 """
 
 from operator import attrgetter

@@ -6,17 +6,16 @@ from rke2_acceptance.procedures.model.gate import Step
 
 
 class Phase(Step):
-    """The runbook's phases in execution order.
-
-    D2 and W need Ready workers, so they follow E and D. One run of the playbook may apply B and C.
-    """
+    """The runbook's phases in execution order."""
 
     ZERO = "0"
     B = "B"
+    # One run of the playbook may apply both B and C.
     C = "C"
     F6 = "F6"
     E = "E"
     D = "D"
+    # D2 and W need Ready workers, so they follow E and D.
     D2 = "D2"
     W = "W"
     F = "F"

@@ -37,6 +37,7 @@ html_theme = "furo"
 html_title = f"{project} {release}"
 html_static_path = ["site.css"]
 html_css_files = ["site.css"]
+html_search_scorer = str(_ROOT / "docs/search_scorer.js")
 html_copy_source = False
 html_show_copyright = False
 html_use_index = False

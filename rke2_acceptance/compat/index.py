@@ -76,6 +76,7 @@ INDEX: dict[str, list[tuple[str, str, str]]] = {
     "components.nodes.network": [("keywords", "check_no_packet_loss", "expected"), ("attributes", "PingResult", "remarks")],
     "components.nodes.readiness": [("methods", "NodeHeartbeat", "of_all of_one"), ("attributes", "ClusterHeartbeats", "registered signs"), ("attributes", "Heartbeat", "lease_seen renewed seen lease")],
     "components.nodes.rke2": [("methods", "AppliedServers", "judged nowhere why_unknown"), ("methods", "Rke2", "applied values where_applied")],
+    "components.nodes.units": [("names", "", "confirm_unit_state")],
     "components.pods.dns": [("methods", "Dns", "asked")],
     "components.pods.rollouts": [("attributes", "Rollout", "sets")],
     "components.pods.system_components": [("keywords", "Component.__init__", "least remedy"), ("keywords", "check_component_running", "least"), ("attributes", "Component", "least remedy")],

@@ -2,7 +2,8 @@
 
 Each `release-*.tar.xz` holds `api.txt`, which lists the names, the calls and the attributes of
 results that the release offered. Those of 0.1 and 0.2 also hold its `tests/` and its examples.
-Later releases promise only `rke2_acceptance.api` and the fixtures, so their `tests/` need not run.
+`imports-0.4.txt` lists the other names that the `tests/` of 0.4 imported. Later releases promise
+only `rke2_acceptance.api` and the fixtures.
 """
 
 import inspect
@@ -57,6 +58,13 @@ def test_names_and_calls(release, tmp_path):
         elif kind == "call":
             keywords = dict.fromkeys(rest[1].split(",")) if rest[1] != "-" else {}
             inspect.signature(target).bind(*[None] * int(rest[0]), **keywords)
+
+
+@pytest.mark.thorough
+def test_the_imports_of_the_tests_of_0_4():
+    for line in (HERE / "imports-0.4.txt").read_text().splitlines():
+        module, name = line.split()
+        exec(f"from {module} import {name}", {})
 
 
 @pytest.mark.thorough

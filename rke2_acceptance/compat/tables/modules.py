@@ -61,6 +61,7 @@ MODULES: Final[dict[str, str | tuple[str, ...]]] = {
     "reach.copying": "cluster.transport.copy_plan",
     "operations.network.iproute": "cluster.queries.host.iproute",
     "procedures.rolls.checks": "operations.roll_checks",
+    "procedures.rolls.checks.startup.node_password": "operations.roll_checks.startup.tokens",
     "short_lived": "drills.sandbox",
     "short_lived.scheduling": "drills.sandbox.sandbox",
     "short_lived.trial": "drills.sandbox.sandbox",

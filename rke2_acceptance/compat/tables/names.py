@@ -92,6 +92,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "starting": "cilium_start_policy",
         "stays": "check_consistently",
     },
+    "components.nodes.units": {"confirm_unit_state": "compat.adapters.units:confirm_unit_state"},
     "drills.availability.allowance": {"Allowance": "AllowedGap", "judge": "check_api_availability"},
     "drills.availability.gaps": {"Look": "SlotState"},
     "drills.availability.probes": {"PATH": "READYZ_PATH", "probes": "build_probes"},

@@ -107,7 +107,7 @@ class ClusterLimits:
     node_pods_percent: float = 95.0
     """A node that uses more of its pod capacity than this is a warning (KubeletTooManyPods)."""
     kubelet_request: float = 5.0
-    """The timeout for a request to a kubelet through the API server."""
+    """The timeout for a request to a kubelet through the API server. Raise it on a slow link."""
     parallel_kubelets: int = 8
     """How many kubelets are queried at once. This limits the load on the API server."""
     pleg_relist: float = 10.0

@@ -44,6 +44,7 @@ def is_from_kubernetes(path: str, reply: HttpReply, *, expects_audit_id: bool) -
 
     A proxy may drop the Audit-Id header, and then only the content tells. `expects_audit_id` says
     that the header has arrived before, so that a reply without it is usually the proxy's own.
+    If it never arrives, a proxy's own `404 page not found` looks like a missing API group.
     """
     path = path.partition("?")[0]
     if _is_diagnostic_path(path) and not _could_be_diagnostic_reply(path, reply):

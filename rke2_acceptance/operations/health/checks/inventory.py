@@ -145,7 +145,10 @@ def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _compare_parts(ctx: HealthContext, installed: detection.Installed) -> Iterator[Finding]:
-    """Yield the parts that are installed but not listed, and those that are listed but gone."""
+    """Yield the parts that are installed but not listed, and those that are listed but gone.
+
+    keepalived is not a workload, so a new one is noticed only when nodes join through its address.
+    """
     for part in detection.WORKLOAD_PARTS:
         is_installed, is_listed = part in installed.parts, ctx.cluster.has(part)
         if is_installed and not is_listed:

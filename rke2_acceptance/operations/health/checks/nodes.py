@@ -171,7 +171,11 @@ def _check_flapping(
 
 @needs_api
 def check_heartbeats(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield the nodes that still count as Ready although their kubelet has gone silent."""
+    """Yield the nodes that still count as Ready although their kubelet has gone silent.
+
+    The Ready condition alone is not enough, because it stays as it is while the controller manager
+    is down.
+    """
     page = get_first_page(ctx, NodeLease.path)
     resource = "leases.coordination.k8s.io"
     if ctx.cluster.is_api_only and leave_out_if_forbidden(

@@ -1,7 +1,7 @@
 """Records what a user's drill sends, so that its alarm can end if nothing that it did remains.
 
-A command does not show whether it changes anything, but the function that the test called does:
-`host.exists` is a query, and `host.run` may do anything. What a subprocess does is not seen.
+A command does not show whether it changes anything, so only those that the suite or testinfra has
+written count as queries, as in `host.exists`. What a subprocess does is not seen.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.milestones import FAULT_CONFIRMED, LOCKING
-from rke2_acceptance.cluster.queries.query import Observer
+from rke2_acceptance.cluster.queries.query import BoundQueryMethod
 from rke2_acceptance.cluster.queries.requests import (
     HostCommand,
     KubeChange,
@@ -23,7 +23,7 @@ from rke2_acceptance.cluster.queries.requests import (
 from rke2_acceptance.drills.run_drill import run_drill
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from rke2_acceptance.cluster.queries.requests import Request
     from rke2_acceptance.drills.context import DrillContext
@@ -35,6 +35,21 @@ _FUNCTIONS_THAT_RUN_ANYTHING: Final = frozenset(
     | {"send", "refresh", "prefetch", "send_uncached", "stream", "download"}
 )
 """The methods of hosts, testinfra's modules and the client that send what they are given."""
+_PACKAGES_WITH_QUERIES: Final = tuple(
+    f"rke2_acceptance.{name}."
+    for name in (
+        *("cluster.queries.host", "cluster.queries.kube"),
+        *("components", "drills", "operations", "session"),
+    )
+)
+_RELAYING_MODULES: Final = frozenset(
+    {
+        __name__,
+        "rke2_acceptance.drills.read_only_context",
+        "rke2_acceptance.operations.health.context",
+    }
+)
+"""The modules of those packages that only pass on a test's commands, as `read_stdout` does."""
 
 
 @dataclass
@@ -45,6 +60,8 @@ class DrillActivity:
         is_repeat: Whether the alarm of an earlier attempt was open when this one started.
         context: The test's `drill_context`, if it has one.
         has_confirmed_fault: Whether a call of `run_drill` has seen its fault occur.
+        has_sent_change: Whether it has used a function that is meant for changes, unlike
+            `read_stdout`, outside `run_drill`.
         own_change: Describes the first thing that it sent outside `run_drill` and that may have
             changed something. It is empty if there is none.
     """
@@ -52,6 +69,7 @@ class DrillActivity:
     is_repeat: bool
     context: DrillContext | None = None
     has_confirmed_fault: bool = False
+    has_sent_change: bool = False
     own_change: str = ""
 
     @property
@@ -69,13 +87,18 @@ class DrillActivity:
         if title == FAULT_CONFIRMED:
             self.has_confirmed_fault = True
         if title != LOCKING and (run_drill.__module__, run_drill.__name__) not in _list_calls():
+            self.has_sent_change = True
             self.own_change = self.own_change or "a step of its own"
 
     def record_requests(self, requests: Iterable[Request]) -> None:
         """Record requests that are about to be sent, whether or not they will be answered."""
-        if not self.own_change:
-            changes = filter(_may_change_cluster, requests)
-            self.own_change = next(map(_describe_change, changes), "")
+        calls = _list_calls()
+        for request in requests:
+            is_change = _is_meant_as_change(request, calls)
+            is_command = isinstance(request, HostCommand | KubeExec)
+            self.has_sent_change |= is_change
+            if is_change or (is_command and not any(map(_writes_queries, calls))):
+                self.own_change = self.own_change or _describe_change(request)
 
 
 def _describe_change(request: Request) -> str:
@@ -87,17 +110,23 @@ def _describe_change(request: Request) -> str:
     return format_kube_request(request).partition("?")[0]
 
 
-def _may_change_cluster(request: Request) -> bool:
-    """Return whether the request that the current thread is sending may change something."""
+def _writes_queries(call: tuple[str, str]) -> bool:
+    """Return whether this function of the suite or of testinfra writes the commands it sends."""
+    module, function = call
+    is_relay = module in _RELAYING_MODULES or function in _FUNCTIONS_THAT_RUN_ANYTHING
+    return module.startswith((*_HOST_MODULES, *_PACKAGES_WITH_QUERIES)) and not is_relay
+
+
+def _is_meant_as_change(request: Request, calls: Sequence[tuple[str, str]]) -> bool:
+    """Return whether the request is a write, or a command that a test sent as with `host.run`."""
     if isinstance(request, HostCommand | KubeExec):
-        calls = _list_calls()
         # A test can pass a host's method to a helper, as in `retry_once(partial(host.run, ...))`.
         host_calls = (call for call in calls if call[0].startswith(_HOST_MODULES))
         module, function = next(host_calls, calls[0])
         if module == "testinfra.modules.salt":
             return True
         # An observer's query has a `refresh` too.
-        return function in _FUNCTIONS_THAT_RUN_ANYTHING and module != Observer.__module__
+        return function in _FUNCTIONS_THAT_RUN_ANYTHING and module != BoundQueryMethod.__module__
     # Only the `kube` fixture sends a GET with headers, and its path may lead into a container.
     if isinstance(request, KubeChange) or (isinstance(request, KubeGet) and request.headers):
         from rke2_acceptance.cluster.transport.api_client import is_read_only
@@ -115,6 +144,10 @@ def _list_calls() -> list[tuple[str, str]]:
         package = module.partition(".")[0]
         if package in _LIBRARIES:
             calls.append((module, frame.f_code.co_name))
+            query = frame.f_locals.get("self") if module == BoundQueryMethod.__module__ else None
+            if isinstance(query, BoundQueryMethod):
+                # A query's generator is suspended while its requests are sent, so it has no frame.
+                calls.append((query.definition.method.__module__, "query"))
         elif package not in sys.stdlib_module_names:
             break
         frame = frame.f_back

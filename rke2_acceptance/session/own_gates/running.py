@@ -84,7 +84,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     if activity.awaits_recovery:
         hint = Fix("do not catch the errors of `run_drill`")
         raise InconclusiveError(Finding("the test ignored that a fault was not undone", hint=hint))
-    if not (activity.has_confirmed_fault or activity.own_change):
+    if not (activity.has_confirmed_fault or activity.has_sent_change):
         observed = "the test takes `drill_context`, but it confirmed no fault and sent no change"
         hint = Fix(
             "call `run_drill(drill, watch)` and do not catch its errors, "

@@ -15,7 +15,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from rke2_acceptance.api import CommandDrill, HostCommand, KubeChange, Step, run_drill
+from rke2_acceptance.api import (
+    CommandDrill,
+    HostCommand,
+    KubeChange,
+    Observer,
+    Step,
+    query,
+    run_drill,
+)
 from rke2_acceptance.cluster.transport.host import ClusterHost
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
@@ -34,6 +42,7 @@ from selftests.records.applylog.log_builder import LogBuilder
 KEY = "shop.1"
 GATE = Mock(id=KEY, attested=False, code_digest="")
 OWN_CHANGES = ("run", "check_output", "file.run", "client", "kube", "step")
+CHANGES_BY_READING = ("read_stdout", "retried read_stdout", "retried client", "own query")
 FAULTS = ("drill", "failing drill", "failing undo", "ignored undo")
 
 
@@ -124,6 +133,15 @@ class ShopDrill(CommandDrill):
     def check_during_fault(self):
         return self.findings
 
+    def confirm_fault(self):
+        return super().confirm_fault()
+
+
+class Shop(Observer):
+    @query
+    def close(self):
+        return (yield self.command_on(TARGET, "own-change"))
+
 
 def start_run(site, ledger):
     run = RunState(site.cluster, ledger, [(GATE, None, KEY)], "Bea", live=Mock())
@@ -152,15 +170,20 @@ def act(action, run, context):
         with suppress(InconclusiveError):
             run_drill(ShopDrill(context, node, **commands, timeout=0), Monitor())
         return
+    change = HostCommand(TARGET, "own-change", 1)
     {
         "query": lambda: host.exists("shop"),
-        "read": lambda: context.read_stdout(HostCommand(TARGET, "hostname", 1)),
+        "read": lambda: context.units.leftovers.refresh(node),
+        "read_stdout": lambda: context.read_stdout(change),
+        "retried read_stdout": lambda: context.retry_once(partial(context.read_stdout, change)),
+        "retried client": lambda: context.retry_once(partial(run.client.refresh, [change])),
+        "own query": lambda: Shop(site.cluster, run.client).close(),
         "run": lambda: host.run("own-change"),
         "check_output": lambda: host.check_output("own-change"),
         "file.run": lambda: host.file("/etc").run("own-change"),
         "retried query": lambda: context.retry_once(partial(host.exists, "shop")),
         "retried run": lambda: context.retry_once(partial(host.run, "own-change")),
-        "client": lambda: run.client.refresh([HostCommand(TARGET, "own-change", 1)]),
+        "client": lambda: run.client.refresh([change]),
         "kube": lambda: run.client.send_uncached(KubeChange("PATCH", "/api/v1/nodes/a", 1)),
         "step": lambda: context.change(Step("change", node, "own-change", 1)),
     }[action]()
@@ -270,6 +293,9 @@ def test_no_other_drill_starts_while_a_change_may_remain_and_a_pass_leaves_no_al
         (["retried query"], "skip", True, "UNKNOWN", False),
         (["retried run"], "skip", True, "UNKNOWN", True),
         *(([change, "drill"], "skip", True, "UNKNOWN", True) for change in OWN_CHANGES),
+        *(([change, "drill"], "skip", True, "UNKNOWN", True) for change in CHANGES_BY_READING),
+        (["read_stdout"], "pass", True, "UNKNOWN", True),
+        (["read_stdout", "drill"], "pass", True, "PASS", False),
     ],
 )
 def test_only_evidence_ends_the_alarm(actions, ending, has_context, verdict, has_alarm):

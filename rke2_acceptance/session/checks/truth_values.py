@@ -1,4 +1,4 @@
-"""Refuses an `assert` of a testinfra object, which is true whatever the host has answered."""
+"""Refuses an `assert` of a testinfra object or method, which is true whatever the host says."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import ast
 import inspect
 import linecache
 import sys
-from functools import lru_cache
+from functools import lru_cache, partial, update_wrapper
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -18,19 +18,22 @@ from rke2_acceptance.procedures.gates.sources import format_location
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
+    from types import FrameType
 
 # The first of these that an object has is what its author most likely meant.
 _ATTRIBUTES: Final = (
     *("succeeded", "is_running", "is_installed", "is_listening", "is_reachable"),
     *("exists", "is_partition"),
 )
+_STATUS_ATTRIBUTES: Final = frozenset({"rc", "exit_status", "succeeded", "failed"})
 _MAX_DEPTH: Final = 5
 """How many variables and helpers are followed to find where an asserted value comes from."""
 
 
 def refuse_bare_objects(config: pytest.Config) -> None:
-    """Give testinfra's objects a truth value that only an `assert` cannot use."""
+    """Give testinfra's objects and methods a truth value that only an `assert` cannot use."""
     from testinfra.backend.base import CommandResult
+    from testinfra.host import Host
     from testinfra.modules.addr import _AddrPort
     from testinfra.modules.base import Module
 
@@ -38,12 +41,28 @@ def refuse_bare_objects(config: pytest.Config) -> None:
     config.add_cleanup(patch.undo)
     for kind in (CommandResult, Module, _AddrPort):
         patch.setattr(kind, "__bool__", _get_truth_value, raising=False)
+    for kind in (Host, Module):
+        patch.setattr(kind, "__getattribute__", _get_attribute, raising=False)
+
+
+def _get_attribute(owner: object, name: str) -> object:
+    """Return an attribute of a testinfra object. A test gets a method as a `_Method`."""
+    __tracebackhide__ = True
+    value = object.__getattribute__(owner, name)
+    if inspect.ismethod(value) and not _is_internal(sys._getframe(1)):
+        return update_wrapper(_Method(value), value)
+    return value
+
+
+def _is_internal(frame: FrameType) -> bool:
+    """Return whether the frame runs code of the suite or of one of its libraries."""
+    return frame.f_globals.get("__name__", "").partition(".")[0] in INTERNAL_PACKAGES
 
 
 def _get_truth_value(value: object) -> bool:
     """Return True, as Python does by default, or raise `InconclusiveError` inside an `assert`."""
     frame = sys._getframe(1)
-    if frame.f_globals.get("__name__", "").partition(".")[0] in INTERNAL_PACKAGES:
+    if _is_internal(frame):
         return True
     function = _find_function(frame.f_code.co_filename, frame.f_lineno)
     assertions = _list_assertions(function, frame.f_lineno) if function else []
@@ -55,6 +74,10 @@ def _get_truth_value(value: object) -> bool:
     if _can_be_false(assertions[0].test, function, variables, _MAX_DEPTH):
         return True
     location = format_location(Path(frame.f_code.co_filename), frame.f_lineno)
+    if isinstance(value, _Method):
+        observed = f"{location} asserts a method that is not called, which is always true"
+        hint = Fix(f"call it, as in `.{value.func.__name__}(…)`")
+        raise InconclusiveError(Finding(observed, hint=hint))
     attribute = next((name for name in _ATTRIBUTES if hasattr(type(value), name)), None)
     advice = f"its attribute `.{attribute}`" if attribute else "one of its attributes"
     observed = f"{location} asserts a testinfra object, which is always true"
@@ -63,17 +86,29 @@ def _get_truth_value(value: object) -> bool:
     )
 
 
+class _Method(partial[object]):
+    """A bound method of a testinfra object. Python's own type cannot be given a truth value."""
+
+    __bool__ = _get_truth_value
+
+
 def _is_guard(value: object, variables: Mapping[str, object], assertions: list[ast.Assert]) -> bool:
     """Return whether the assertion only rules out None, as in `assert result and result.rc`."""
     condition = assertions[0].test
     asserted = ast.dump(condition.values[0] if isinstance(condition, ast.BoolOp) else condition)
-    for node in (node for assertion in assertions for node in ast.walk(assertion.test)):
-        match node:
-            case ast.Attribute(value=ast.Name(name)) if variables.get(name) is value:
-                return True
-            case ast.Attribute(value=ast.Attribute() | ast.Subscript() as owner):
-                if ast.dump(owner) == asserted:
+    # If a command has failed, a later assertion about its output may hold only for that reason.
+    has_failed = vars(value).get("exit_status")
+    for assertion in assertions:
+        needs_status = has_failed and assertion is not assertions[0]
+        for node in ast.walk(assertion.test):
+            match node:
+                case ast.Attribute(attr=name) if needs_status and name not in _STATUS_ATTRIBUTES:
+                    continue
+                case ast.Attribute(value=ast.Name(name)) if variables.get(name) is value:
                     return True
+                case ast.Attribute(value=ast.Attribute() | ast.Subscript() as owner):
+                    if ast.dump(owner) == asserted:
+                        return True
     return False
 
 
@@ -85,7 +120,9 @@ def _can_be_false(
     match node:
         case None | ast.Constant(None | False):
             return True
-        case ast.Call(ast.Name("next"), [_, default]):
+        case ast.Call(ast.Name("next" | "getattr"), [_, *_, default]):
+            sources = [default]
+        case ast.Call(ast.Attribute(attr="get" | "pop"), [_, default]):
             sources = [default]
         case ast.Call(ast.Attribute(attr="get"), [_]):
             return True

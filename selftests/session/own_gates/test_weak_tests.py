@@ -1,7 +1,11 @@
 """Assertions that cannot fail, fixtures that do the checking, and gates that were edited."""
 
+from unittest.mock import Mock
+
 import pytest
 from testinfra.backend.base import CommandResult
+from testinfra.host import Host
+from testinfra.modules.file import File
 from testinfra.modules.service import Service
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -31,7 +35,7 @@ def run_test(tmp_path, request):
     def run(body):
         path = tmp_path / "test_user.py"
         path.write_text(f"def test(result, service):\n    {body}\n{HELPERS}")
-        namespace = {}
+        namespace = {"File": File, "Host": Host, "Mock": Mock}
         exec(compile(path.read_text(), path, "exec"), namespace)
         namespace["test"](RESULT, Service("rke2-server"))
 
@@ -53,6 +57,7 @@ def run_test(tmp_path, request):
         ("assert any(each for each in [result])", "succeeded"),
         ("assert all(each for each in [result] if each.failed)", "succeeded"),
         ("result = result\n    assert result", "succeeded"),
+        ("assert result\n    assert result.stdout_bytes == b''", "succeeded"),
     ],
 )
 def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attribute):
@@ -75,10 +80,35 @@ def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attri
         "assert {'a': result}.get('a')",
         "results = [result]\n    assert results[0] and results[0].rc == 1",
         "chosen = result or None\n    assert chosen is result",
+        "assert result\n    assert result.stdout_bytes == b''\n    assert result.failed",
+        "assert result and result.stdout_bytes == b''",
+        "ok = type(result)(None, 0, b'', b'ok', b'')\n    assert ok\n    assert ok.stdout_bytes",
+        "assert service\n    assert service.name",
+        "assert {'a': result}.get('a', None)",
+        "assert {'a': result}.pop('a', None)",
+        "assert getattr(type('Found', (), {'result': result}), 'result', None)",
+        "check = service.run if service.run else None\n    assert callable(check)",
+        "assert service.run.__name__ == 'run'",
+        "assert Host(Mock()).run('true') is not None",
     ],
 )
 def test_other_uses_of_the_truth_value_keep_working(run_test, body):
     assert run_test(body) is None
+
+
+@pytest.mark.parametrize(
+    ("body", "name"),
+    [
+        ("assert File('/etc/hosts').contains", "contains"),
+        ("assert result.failed and File('/etc').listdir, 'it is empty'", "listdir"),
+        ("contains = File('/etc/hosts').contains\n    assert contains", "contains"),
+        ("assert Host(None).exists", "exists"),
+    ],
+)
+def test_an_assertion_of_a_method_that_is_not_called_is_refused(run_test, body, name):
+    with pytest.raises(InconclusiveError, match="a method that is not called") as error:
+        run_test(body)
+    assert f"`.{name}(…)`" in error.value.args[0].hint
 
 
 GATES = """

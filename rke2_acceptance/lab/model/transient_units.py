@@ -129,8 +129,8 @@ def _read_user_script(host: Host, argv: tuple[str, ...]) -> str | None:
     if argv[1:2] == ("-c",):
         return argv[-1]
     with suppress(FileError, IndexError, ValueError):
-        words = shlex.split(host.files.read(argv[1]).decode())
-        return words[words.index("-c") + 1]
+        arguments = shlex.split(host.files.read(argv[1]).decode())
+        return arguments[arguments.index("-c") + 1]
     return None
 
 

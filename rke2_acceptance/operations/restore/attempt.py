@@ -145,7 +145,7 @@ class Attempt(msgspec.Struct, kw_only=True):
 
     @property
     def unaccepted_sightings(self) -> list[str]:
-        """Return the servers that are declared off, and whose writes nobody has given up."""
+        """Return the lost servers that were seen running, unless `lost-writes` was accepted."""
         return sorted(
             name
             for name, seen_at in self.sightings.items()

@@ -114,7 +114,7 @@ def check_lost_servers_are_silent(attempt: Attempt, observation: Observation) ->
 
 
 def check_no_writes_lost(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
-    """Yield a finding if a server that is off again was seen, and nobody has accepted that."""
+    """Yield a finding if a lost server was seen running, unless `lost-writes` was accepted."""
     names = attempt.unaccepted_sightings
     if names and not observation.answering and _is_watching(attempt, observation):
         yield Finding(

@@ -37,9 +37,9 @@ class _BeforeCommand:
 
     def format(self, ctx: RestoreContext, purpose: str) -> list[str]:
         """Return the lines to print."""
-        words = [ctx.run.format_command("before"), *self.options, "--authorize=NAME"]
+        arguments = [ctx.run.format_command("before"), *self.options, "--authorize=NAME"]
         heading = f"{purpose}, replace {', and '.join(self.placeholders)}:"
-        return [heading, *self.downloads, " ".join(words)]
+        return [heading, *self.downloads, " ".join(arguments)]
 
 
 def show_takeover(ctx: RestoreContext) -> None:

@@ -253,8 +253,8 @@ def _build_failure_card(
     gate = gates.find_gate(first.gate)
     findings = get_record_findings(first)
     cause = findings[0].cause
-    named = problem.records if problem.is_measured else records
-    gate_names = format_gate_names(named, include_nodes=not named[1:])
+    listed_records = problem.records if problem.is_measured else records
+    gate_names = format_gate_names(listed_records, include_nodes=not listed_records[1:])
     status = CardStatus.STOP if gate else CardStatus.FAIL
     if all(record.verdict is Verdict.UNKNOWN for record in problem.records):
         status = CardStatus.UNKNOWN
@@ -276,7 +276,7 @@ def _build_failure_card(
         rows["next"] = [advice.ATTEST_FIRST]
     rows = explain_gate_rows(rows, records)
     if problem.symptoms:
-        gate_count = len({record.gate for record in named})
+        gate_count = len({record.gate for record in listed_records})
         gate_names = f"{gate_count} gates" if gate_count > _MAX_NAMED_GATES else gate_names
         rows = _add_symptoms(rows, problem, headline, gate_names)
     if gate and gate.is_declared and len({record.gate for record in records}) == 1:

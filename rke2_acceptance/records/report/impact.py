@@ -1,4 +1,4 @@
-"""Says what a suggested command would disrupt, so that nobody runs it unawares."""
+"""Describes what a suggested command would disrupt, to warn the operator who runs it."""
 
 from __future__ import annotations
 

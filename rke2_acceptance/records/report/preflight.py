@@ -52,7 +52,7 @@ def list_hosts(record: GateRecord) -> list[HostRow]:
     addresses = dict_or_empty(record.facts.get("addresses"))
     all_findings = get_findings(record)
     names = list(map(str, list_or_empty(record.facts.get("hosts"))))
-    named = [set(_HOST_NAME.findall(f"{row.where} {row.headline}")) for row in all_findings]
+    mentions = [set(_HOST_NAME.findall(f"{row.where} {row.headline}")) for row in all_findings]
     is_interrupted = not (all_findings or record.verdict.satisfies_dependents)
     blocked = [path for path in list_paths(record) if path.result == "blocked"]
     rows = []
@@ -60,8 +60,8 @@ def list_hosts(record: GateRecord) -> list[HostRow]:
         # A finding that names no host may concern any of them.
         findings = [
             finding
-            for finding, words in zip(all_findings, named, strict=True)
-            if name in words or words.isdisjoint([*names, *addresses])
+            for finding, mentioned in zip(all_findings, mentions, strict=True)
+            if name in mentioned or mentioned.isdisjoint([*names, *addresses])
         ]
         levels = [finding.level.value for finding in findings]
         # The finding about a blocked port names only the first few of its hosts.

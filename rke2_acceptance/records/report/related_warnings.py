@@ -41,8 +41,8 @@ def list_gate_warnings(
             warnings += [finding for finding in findings if finding.level is Level.WARN]
             continue
         # A gate logs only the text of a warning, which ends with its hint.
-        for remark in as_list(record.facts.get(WARNINGS)):
-            text = str(remark).partition("; next: ")[0]
+        for warning in as_list(record.facts.get(WARNINGS)):
+            text = str(warning).partition("; next: ")[0]
             mentioned = (name for name in sorted(subjects) if mentions_all(text, name))
             where = next(mentioned, record.node or "")
             warnings.append(Finding(text, code=record.gate, where=where))

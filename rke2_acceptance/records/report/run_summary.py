@@ -313,8 +313,8 @@ def _format_pass_summary(
 ) -> str:
     """Return a sentence such as `7 of 8 gates PASS in 3 s, 1 ATTESTED.`."""
     # The card of a run with unauthorized drills begins with their names and their number.
-    named = (Verdict.PASS, Verdict.UNAUTHORIZED)
-    others = format_verdict_counts(verdict for verdict in verdicts if verdict not in named)
+    excluded = (Verdict.PASS, Verdict.UNAUTHORIZED)
+    others = format_verdict_counts(verdict for verdict in verdicts if verdict not in excluded)
     # `watch` spends most of its time between gates, so the sum of their times would be too small.
     ends = ((record.started - started).total_seconds() + record.seconds for record in records)
     seconds = max(1, round(max(ends)))

@@ -133,5 +133,5 @@ def _list_imported_files(directory: Path) -> tuple[Path, ...]:
         getattr(module, "__dict__", {}).get("__file__") for module in list(sys.modules.values())
     )
     paths = {Path(file) for file in files if isinstance(file, str) and file.startswith(prefix)}
-    own = (path for path in paths if "site-packages" not in path.relative_to(directory).parts)
-    return tuple(sorted(path for path in own if not path.is_relative_to(PACKAGE_DIR)))
+    local = (path for path in paths if "site-packages" not in path.relative_to(directory).parts)
+    return tuple(sorted(path for path in local if not path.is_relative_to(PACKAGE_DIR)))

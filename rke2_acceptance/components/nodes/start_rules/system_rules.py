@@ -185,7 +185,7 @@ def check_free_space(host: Host) -> Iterator[Finding]:
     free = int(match[2]) // 1024
     observed = f"{excerpt(host.facts.data_dir)} has only {free:,} MiB of free space"
     if free < _RECOMMENDED_FREE_MIB:
-        # After an earlier start, the programs and the images may be there already.
+        # After an earlier start, the programs and the images may already exist.
         is_fatal = free < _MIN_FREE_MIB and not host.facts.has_data
         yield Finding(
             observed,

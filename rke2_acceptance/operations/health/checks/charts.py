@@ -122,7 +122,7 @@ def _check_installations(ctx: HealthContext, charts: list[HelmChart]) -> Iterato
 
 
 def _check_loops(ctx: HealthContext, releases: Releases) -> Iterator[Finding]:
-    """Warn about the charts that Helm upgrades successfully again and again."""
+    """Warn about the charts that Helm upgrades repeatedly, although each upgrade succeeds."""
     for name, release in releases.newest.items():
         if release.is_looping(ctx.now):
             message = "Helm keeps upgrading the chart"

@@ -142,9 +142,9 @@ def reduce_refusals(
 
 def list_mentioned_nodes(cluster: Cluster, texts: Iterable[str]) -> list[str]:
     """Return the names of the nodes whose name or address is in one of these texts."""
-    words = set(_HOST.findall(" ".join(texts)))
+    mentioned = set(_HOST.findall(" ".join(texts)))
     return [
         node.name
         for node in cluster.nodes
-        if not words.isdisjoint(map(str, (node.name, node.address, *node.other_addresses)))
+        if not mentioned.isdisjoint(map(str, (node.name, node.address, *node.other_addresses)))
     ]

@@ -209,6 +209,9 @@ def check_nodes_known(attempt: Attempt, observation: Observation) -> Iterator[Fi
     if findings := list(sightings.check_lost_servers_are_silent(attempt, observation)):
         yield from findings
         return
+    if not attempt.id:
+        yield from _check_nodes_without_restore(observation)
+        return
     if list_members(attempt, observation) is None:
         waiting = observation.list_unmarked(attempt.id, "started", "stopping", "stopped")
         doubtful = {state.name for state in waiting if state.has_database}
@@ -235,6 +238,15 @@ def check_nodes_known(attempt: Attempt, observation: Observation) -> Iterator[Fi
         },
     )
     yield from conditions.check_nodes_accounted_for(others)
+
+
+def _check_nodes_without_restore(observation: Observation) -> Iterator[Finding]:
+    """Yield a finding for each node that was not read. With no restore open, etcd may need it."""
+    for name, source in observation.answering.items():
+        hint = Fix("leave it running, and run this command again without its --off or --destroyed")
+        yield Finding(f"{name} is declared off, but answers {source}", hint=hint)
+    for reason in observation.unreachable.values():
+        yield Finding(reason, level=Level.UNKNOWN)
 
 
 def _format_second_restore_hint(attempt: Attempt) -> str:

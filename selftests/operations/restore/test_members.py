@@ -204,6 +204,15 @@ def observe_overwrite(*, markers=("can-keep-cluster",), names="bc", **changes):
     return observe(first, *others)
 
 
+@pytest.mark.parametrize("listed", [(OWN, NEW), ()])
+@pytest.mark.parametrize("doubt", [{"unreachable": {"b": UNREACHABLE}}, {"answering": {"b": "a"}}])
+def test_no_server_is_to_be_powered_off_after_the_restore_has_ended(listed, doubt):
+    server = build_server("a", "record", "reset", "started", "closed", members=listed)
+    (finding,) = choose_way_back(CLUSTER, Attempt(), observe(server, **doubt)).findings
+    assert finding.startswith("b is ")
+    assert "power" not in finding
+
+
 def build_overwritten_attempt(**fields):
     defaults = {"off": {}, "old_peer_ids": {"b": 2, "c": 3}, "database_indexes": {"a": 7}}
     return build_attempt(**defaults | fields)

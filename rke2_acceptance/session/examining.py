@@ -76,7 +76,8 @@ def _list_examined_warnings(attempt: GateAttempt) -> list[Finding]:
 def _record(attempt: GateAttempt, explanations: Sequence[Explanation]) -> None:
     """Store the explanations in the attempt's facts, if there are any."""
     if explanations:
-        attempt.facts[EXPLANATIONS] = json.loads(msgspec.json.encode(explanations))
+        rows = [msgspec.structs.replace(row, restarts=()) for row in explanations]
+        attempt.facts[EXPLANATIONS] = json.loads(msgspec.json.encode(rows))
 
 
 @dataclass

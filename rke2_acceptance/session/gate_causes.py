@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -15,13 +16,12 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Fix,
     format_findings,
-    reword,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient, prefetch
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
-from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.operations.health.examination.examine import examine_nodes
@@ -58,11 +58,7 @@ _SETTINGS_CHANGE: Final = re.compile(
     rf"(?:{_SETTINGS_FILE.pattern}|RKE2's configuration|the quoted line"
     r"|`(?:[\w-]+-(?:arg|cidr|ip|name|san|address|label|taint)|cni|server|token)`)"
 )
-_HAND_EDIT: Final = re.compile(
-    rf"(?<! is) (?:in|from|to) {_SETTINGS_FILE.pattern}"
-    r"|(?i:(?:^|[,;]? and |[,;]? )(?:then )?restart (?:rke2|it\b|them\b).*?(?=\. |\.?$))"
-)
-"""The file and the restart in a repair, both of which are left to the role."""
+_SETTINGS_LOCATION: Final = re.compile(rf"(?<! is) (?:in|from|to) {_SETTINGS_FILE.pattern}")
 
 
 @dataclass
@@ -138,12 +134,13 @@ class CauseFinder:
         run = self.run
         cluster = run.cluster
         names = {name for finding in findings for name in _list_subjects(cluster, finding)}
-        named = [node for node in cluster.workers if node.name in names]
+        workers = [node for node in cluster.workers if node.name in names]
         has_api_access = run.graph.rules.has_api_access(attempt.gate.phase)
-        nodes = [*cluster.control_planes, *named[:MAX_WORKERS]]
+        nodes = [*cluster.control_planes, *workers[:MAX_WORKERS]]
         if self.clock() < self._expires_at and self._nodes.issuperset(nodes):
             return self._causes
-        has_formed = self._has_cluster_formed()
+        has_passed = run.verdicts.get(run.graph.rules.membership_gate or "") is Verdict.PASS
+        has_formed = has_passed or self._has_formed_in_log
 
         def measure(client: Client) -> Causes:
             ctx = self._create_context(client)
@@ -166,7 +163,8 @@ class CauseFinder:
         is_open = self._has_open_restore()
         return Context(cluster, lookup, "", datetime.now(UTC), {}, has_open_restore=is_open)
 
-    def _has_cluster_formed(self) -> bool:
+    @cached_property
+    def _has_formed_in_log(self) -> bool:
         """Return whether the log shows that every server has been a member of this cluster."""
         log = self.run.ledger.read()
         return any(
@@ -233,8 +231,8 @@ class CauseFinder:
 
 def _list_subjects(cluster: Cluster, finding: Finding) -> list[str]:
     """Return the names of the nodes that a finding is about."""
-    known = {node.name for node in cluster.nodes}
-    return [name for name in finding.where.split(", ") if name in known]
+    node_names = {node.name for node in cluster.nodes}
+    return [name for name in finding.where.split(", ") if name in node_names]
 
 
 def _list_options(
@@ -268,7 +266,7 @@ def _find_cause(causes: Causes, finding: Finding, names: Iterable[str]) -> Findi
     for cause in present:
         is_same = finding.cause in {cause.cause, cause.observed}
         is_missing_file = cause.code == Cause.RKE2_ABSENT and cause.where in finding.cause
-        is_about_endpoint = finding.cause.startswith("the API at ")
+        is_about_endpoint = finding.shows == Cause.ENDPOINT_DOWN
         if is_same or is_missing_file or is_about_endpoint:
             return cause
     return None
@@ -276,7 +274,7 @@ def _find_cause(causes: Causes, finding: Finding, names: Iterable[str]) -> Findi
 
 def has_split_etcd(findings: Iterable[Finding]) -> bool:
     """Return whether one of the findings says that there are several etcd clusters."""
-    return any(finding.observed.endswith(" etcd clusters") for finding in findings)
+    return any(finding.shows == Cause.ETCD_SPLIT for finding in findings)
 
 
 def _list_outages(cluster: Cluster, causes: Causes, finding: Finding) -> list[Finding]:
@@ -303,8 +301,9 @@ def refer_to_role(explanation: Explanation, cluster: Cluster) -> Explanation:
         # The fault may be in the host or its data, which the role does not repair.
         note = f"Change no setting of RKE2 by hand. If one is wrong: {advice}."
         return msgspec.structs.replace(explanation, fix=(note, *explanation.fix))
-    steps = [
-        reword(step, _HAND_EDIT.sub("", step).replace("..", ".").lstrip(". "))
-        for step in explanation.fix
-    ]
-    return msgspec.structs.replace(explanation, fix=(f"{advice}:", *filter(None, steps)))
+    # The role knows the file, and restarts RKE2 itself.
+    steps = list(explanation.fix)
+    for restart in explanation.restarts:
+        steps = [step.replace(restart, "").rstrip() for step in steps]
+    corrections = (_SETTINGS_LOCATION.sub("", step) for step in steps if step)
+    return msgspec.structs.replace(explanation, fix=(f"{advice}:", *corrections))

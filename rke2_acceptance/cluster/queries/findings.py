@@ -179,6 +179,7 @@ class Finding(str):  # noqa: SLOT000
         reporter: The node whose view of other nodes this is. Health lists the finding under it.
         occurrences: How many events it counts, such as restarts. A roll compares this number to
             tell whether they go on.
+        shows: The fault that it proves, if the suite reacts to one that its code does not name.
         since: When health runs first saw it without interruption. The suite sets this.
         waived: Whether a waiver turned it into a warning. The suite sets this.
         excused_by: The id of the open roll that turned it into a warning. The suite sets this.
@@ -203,6 +204,7 @@ class Finding(str):  # noqa: SLOT000
     suspects: tuple[str, ...] = ()
     reporter: str = ""
     occurrences: int = 0
+    shows: str = ""
     since: str = ""
     waived: bool = False
     excused_by: str = ""

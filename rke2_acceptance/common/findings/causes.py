@@ -18,6 +18,8 @@ class Cause(StrEnum):
     RKE2_ABSENT = "rke2-absent"
     RKE2_DOWN = "rke2-down"
     ETCD_DOWN = "etcd-down"
+    ETCD_SPLIT = "etcd-split"
+    """There are several etcd clusters. A gate finds this itself, and it explains no other gate."""
     API_DOWN = "api-down"
     QUERY_FAILS = "query-fails"
     """The node's API is down or refuses the suite."""

@@ -290,7 +290,7 @@ def _check_membership(
             expected="expected 1",
             details=details,
             reporter=first_reporter,
-        )
+        ).copy_with(shows=Cause.ETCD_SPLIT)
     elif len(lists) > 1:
         yield build_etcd_finding(
             "the etcd member lists differ",

@@ -25,6 +25,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_executed,
     require_unique,
 )
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.causes import (
@@ -309,7 +310,7 @@ def check_single_leader(
     if (count := len({member.cluster_id for member in members})) > 1:
         yield build_etcd_finding(
             f"{count} separate etcd clusters respond", expected="expected 1", details=details
-        )
+        ).copy_with(shows=Cause.ETCD_SPLIT)
     if len({(member.leader, member.term) for member in members}) > 1:
         yield build_etcd_finding("etcd's members do not agree on a leader", details=details)
     elif members and not any(

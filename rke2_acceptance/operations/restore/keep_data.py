@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.backup.contents import describe_contents
@@ -177,7 +178,7 @@ def _choose_among_clusters(ctx: RestoreContext, names: list[str]) -> str:
             details=[f"{name}: {_describe_contents(item)}" for name, item in contents.items()],
             hint=Fix("name the server whose data you want to keep with --server=NODE"),
         )
-        ctx.require([finding])
+        ctx.require([finding.copy_with(shows=Cause.ETCD_SPLIT)])
     return max(times, key=times.__getitem__)
 
 

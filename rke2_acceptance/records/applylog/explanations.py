@@ -35,6 +35,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
         causes: The causes and ids that the findings about those objects have, the deepest first.
         is_about_tenant: Whether the failed object is outside the platform's namespaces.
         hosts: The nodes on which the failure occurs, and those at the other end of a connection.
+        restarts: The sentences of `fix` that only restart RKE2. They are not logged separately.
     """
 
     node: str
@@ -49,6 +50,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     causes: tuple[str, ...] = ()
     is_about_tenant: bool = False
     hosts: tuple[str, ...] = ()
+    restarts: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         # msgspec does not encode a subclass of `str`, such as `Fix`.

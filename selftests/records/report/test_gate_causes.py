@@ -5,12 +5,14 @@ import re
 from datetime import UTC, datetime
 from itertools import combinations
 from types import SimpleNamespace
+from unittest.mock import Mock, PropertyMock
 
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.operations.health.examination.advice import join_restart
 from rke2_acceptance.operations.health.examination.gate_causes import find_keepalived_error
 from rke2_acceptance.procedures.gates import GATES, get_gate, select_procedure
 from rke2_acceptance.records.applylog.explanations import Explanation
@@ -19,7 +21,7 @@ from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import CardStatus, build_problem_cards
 from rke2_acceptance.records.report.layout import format_card, format_cards
 from rke2_acceptance.session.examining import Examiner
-from rke2_acceptance.session.gate_causes import refer_to_role
+from rke2_acceptance.session.gate_causes import CauseFinder, has_split_etcd, refer_to_role
 from rke2_acceptance.session.records import serialize_findings
 from selftests.components.gate_runner import run_gate
 from selftests.operations.health.harness import reply
@@ -65,7 +67,7 @@ def shared_lab(tmp_path_factory):
 def run_gates(shared_lab, tmp_path):
     """Return a function that applies faults, runs gates in this process and returns the cards."""
 
-    def run(keys, *faults, changes=(), read_log=LogState):
+    def run(keys, *faults, changes=(), read_log=LogState, verdicts=None):
         shared_lab.reset()
         command_log = shared_lab.lab.world.log
         shared_lab.apply({"faults": list(faults)}, *changes)
@@ -76,6 +78,7 @@ def run_gates(shared_lab, tmp_path):
             client=shared_lab.client,
             graph=select_procedure().expand(NODES),
             ledger=SimpleNamespace(folder=tmp_path, run="1", read=read_log),
+            verdicts=verdicts or {},
         )
         examiner = Examiner(state, clock=lambda: 0.0)
         records = [run_and_examine(examiner, key) for key in keys]
@@ -238,6 +241,23 @@ def test_a_server_without_a_node_explains_its_missing_member_only_if_it_never_jo
     assert len(cards) == 1 + has_formed
 
 
+def test_the_log_is_searched_once_and_a_pass_in_this_run_counts_too(run_gates):
+    log = Mock(current=LogState().current, open_restore=None)
+    lines = PropertyMock(return_value=[])
+    type(log).lines = lines
+    finder = CauseFinder(Mock(ledger=Mock(read=lambda: log)), Mock(), Mock())
+    assert [finder._has_formed_in_log, finder._has_formed_in_log] == [False, False]
+    assert lines.call_count == 1
+
+    faults = [REMOVED_MEMBER, {"server-stopped": "rke-cp03"}, {"node-unregistered": "rke-cp03"}]
+    assert len(run_gates(["C.1", "C.4"], *faults, verdicts={"C.1": Verdict.PASS})) == 2
+
+
+def test_a_split_is_recognized_by_its_field_and_not_by_its_words():
+    assert has_split_etcd([Finding("the servers disagree").copy_with(shows=Cause.ETCD_SPLIT)])
+    assert not has_split_etcd([Finding("a log line mentions 2 etcd clusters")])
+
+
 def test_a_server_that_has_left_etcd_is_not_hidden_by_its_api_being_down(run_gates):
     cards = run_gates(["C.1"], {"etcd-split-brain": ["rke-cp03"]}, {"api-not-ready": "rke-cp03"})
     assert_each_has_a_card(cards, "etcd is not running", "none of them on rke-cp03")
@@ -359,14 +379,14 @@ def test_gates_name_only_causes_and_gates_that_exist():
 @pytest.mark.parametrize(
     ("steps", "remaining"),
     [
-        (["Correct `cni`. Then restart rke2-server.service."], "Correct `cni`."),
+        (["Correct `cni`.", "Then restart rke2-server.service."], "Correct `cni`."),
         (["Correct `cni`", "Then restart RKE2 on one node at a time."], "Correct `cni`"),
-        (["set `cni` in /etc/rancher/rke2/config.yaml, and restart RKE2"], "set `cni`"),
-        (["Remove `cni` from /etc/rancher/rke2/config.yaml. Then restart it."], "Remove `cni`."),
+        (["set `cni` in /etc/rancher/rke2/config.yaml", "Start the unit again."], "set `cni`"),
+        (["Remove `cni` from /etc/rancher/rke2/config.yaml.", "Then restart it."], "Remove `cni`."),
     ],
 )
 def test_the_repair_of_a_role_has_no_restart_by_hand(shared_lab, steps, remaining):
-    explanation = Explanation("rke-cp03", fix=tuple(steps))
+    explanation = Explanation("rke-cp03", fix=join_restart(steps), restarts=(steps[1],))
     assert refer_to_role(explanation, shared_lab.cluster).fix[1:] == (remaining,)
 
 

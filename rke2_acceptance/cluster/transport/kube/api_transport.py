@@ -43,6 +43,7 @@ from rke2_acceptance.cluster.transport.kube.admin_credentials import (
     create_rke2_yaml_credential,
 )
 from rke2_acceptance.cluster.transport.kube.http_client import HttpReply, KubeHttpClient
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.workstation.installation import COMMAND
 
 if TYPE_CHECKING:
@@ -419,9 +420,10 @@ class KubeTransport:
         is_unreachable = isinstance(error, ResponseTimeoutError) and not isinstance(
             request, KubeExec
         )
-        return build_error_finding(
-            finding, address, f"the API at {address} is unreachable" if is_unreachable else ""
-        )
+        if is_unreachable and not finding.cause:
+            cause = f"the API at {address} is unreachable"
+            finding = finding.copy_with(cause=cause, shows=Cause.ENDPOINT_DOWN)
+        return build_error_finding(finding, address)
 
     def _get_hints(self, endpoint: Endpoint) -> tuple[str, str]:
         """Return the hints for an API that fails, and for one that has another certificate."""

@@ -108,8 +108,14 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
         suspect=sanitize(suspicion.cause, _MAX_SUSPECT_LENGTH),
         diagnose=tuple(adapt(command) for command in (*commands, suspicion.diagnose) if command),
         fix=join_restart(filter_repair(steps, situation)),
+        restarts=tuple(step for step in steps[1:] if _only_restarts(step)),
         is_conclusive=has_host_cause or any(line.strength < Strength.SYMPTOM for line in lines),
     )
+
+
+def _only_restarts(step: str) -> bool:
+    """Return whether a step that follows a correction does nothing but restart RKE2."""
+    return isinstance(step, Fix) and step.effects == {Effect.STOPS_NODE} and not step.requires
 
 
 def _list_observations(evidence: Evidence) -> Iterator[str]:

@@ -81,6 +81,13 @@ def test_a_clean_stop_is_reported_as_that(lab):
 
 
 @pytest.mark.thorough
+def test_an_explanation_names_the_restart_that_follows_its_correction(lab):
+    explanation = examine(lab, fault("start-fails", node=SERVER, kubelet=BAD_FLAG))
+    assert explanation.restarts == ("Then restart rke2-server.",)
+    assert explanation.fix[-1].endswith(explanation.restarts)
+
+
+@pytest.mark.thorough
 @pytest.mark.parametrize("has_quorum", [True, False])
 def test_rejoining_is_advised_only_while_the_others_have_quorum(lab, has_quorum):
     peer = {} if has_quorum else fault("etcd-member-down", node="server-3")

@@ -34,9 +34,9 @@ def _get_addresses(machine: Machine) -> Addresses:
     """Return the machine's addresses in the IP version of its node's, or none if not known."""
     with suppress(ParseError):
         return {
-            own: device
-            for own, device in list_site_addresses(machine.host).items()
-            if machine.address and own.version == machine.address.version
+            local: device
+            for local, device in list_site_addresses(machine.host).items()
+            if machine.address and local.version == machine.address.version
         }
     return {}
 
@@ -45,18 +45,18 @@ def build_path_host(machine: Machine) -> PathHost:
     """Return what the test of paths needs to know about a machine whose address is known."""
     assert machine.address is not None
     addresses = _get_addresses(machine)
-    networks = {own.network: own.ip for own in addresses}
+    networks = {local.network: local.ip for local in addresses}
     with suppress(ValueError):
         # Some clouds give a private interface a /32, and a route to the rest of its network.
         for route in machine.host.facts.routes[machine.address.version]:
-            for own, device in addresses.items():
-                if device == route.device and not route.is_default and own in route.network:
-                    networks.setdefault(route.network, own.ip)
-    subnet = next((own.network for own in addresses if own.ip == machine.address), None)
+            for local, device in addresses.items():
+                if device == route.device and not route.is_default and local in route.network:
+                    networks.setdefault(route.network, local.ip)
+    subnet = next((local.network for local in addresses if local.ip == machine.address), None)
     if subnet and subnet.num_addresses > 1:
         networks[subnet] = machine.address
     advertised = next(iter(machine.public_addresses), None)
-    is_own = advertised != machine.address and any(own.ip == advertised for own in addresses)
+    is_own = advertised != machine.address and any(local.ip == advertised for local in addresses)
     return PathHost(
         machine.node,
         machine.address,
@@ -84,7 +84,7 @@ def list_untested_addresses(machine: Machine, host: PathHost) -> Iterator[tuple[
 def doubt_other_interface(network: PodNetwork, machines: Iterable[Machine]) -> PodNetwork:
     """Return the network with a doubt if the tunnel may not use the nodes' addresses."""
     for machine in machines if network.interfaces else ():
-        devices = {own.ip: device for own, device in _get_addresses(machine).items()}
+        devices = {local.ip: device for local, device in _get_addresses(machine).items()}
         address = machine.address
         if address is None or len(set(devices.values())) < 2:
             continue
@@ -131,5 +131,5 @@ def link_to_blocked_paths(
         for name in find_other_addresses(paths, path_hosts):
             causes["preflight.address-not-chosen", name] = cause
     for finding in findings:
-        known = causes.get((finding.code, finding.where))
-        yield finding.copy_with(symptom_of=(known,)) if known else finding
+        cause = causes.get((finding.code, finding.where))
+        yield finding.copy_with(symptom_of=(cause,)) if cause else finding

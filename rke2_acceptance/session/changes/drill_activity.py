@@ -35,20 +35,11 @@ _FUNCTIONS_THAT_RUN_ANYTHING: Final = frozenset(
     | {"send", "refresh", "prefetch", "send_uncached", "stream", "download"}
 )
 """The methods of hosts, testinfra's modules and the client that send what they are given."""
-_PACKAGES_WITH_QUERIES: Final = tuple(
-    f"rke2_acceptance.{name}."
-    for name in (
-        *("cluster.queries.host", "cluster.queries.kube"),
-        *("components", "drills", "operations", "session"),
-    )
+_PACKAGES_WITH_QUERIES: Final = (
+    *("cluster.queries.host.", "cluster.queries.kube."),
+    *("components.", "drills.", "operations.", "session."),
 )
-_RELAYING_MODULES: Final = frozenset(
-    {
-        __name__,
-        "rke2_acceptance.drills.read_only_context",
-        "rke2_acceptance.operations.health.context",
-    }
-)
+_RELAYING_MODULES: Final = (__name__, "drills.read_only_context", "operations.health.context")
 """The modules of those packages that only pass on a test's commands, as `read_stdout` does."""
 
 
@@ -113,8 +104,9 @@ def _describe_change(request: Request) -> str:
 def _writes_queries(call: tuple[str, str]) -> bool:
     """Return whether this function of the suite or of testinfra writes the commands it sends."""
     module, function = call
-    is_relay = module in _RELAYING_MODULES or function in _FUNCTIONS_THAT_RUN_ANYTHING
-    return module.startswith((*_HOST_MODULES, *_PACKAGES_WITH_QUERIES)) and not is_relay
+    is_relay = module.endswith(_RELAYING_MODULES) or function in _FUNCTIONS_THAT_RUN_ANYTHING
+    prefixes = (f"rke2_acceptance.{package}" for package in _PACKAGES_WITH_QUERIES)
+    return module.startswith((*_HOST_MODULES, *prefixes)) and not is_relay
 
 
 def _is_meant_as_change(request: Request, calls: Sequence[tuple[str, str]]) -> bool:

@@ -111,7 +111,7 @@ def check_own_addresses(host: Host) -> Iterator[Finding]:
     for network in _parse_networks([get_value(host.values, "bind-address")]):
         address = network[0]
         is_special = address.is_unspecified or address.is_loopback or address.is_link_local
-        if is_special or any(own.ip == address for own in host.facts.addresses):
+        if is_special or any(local.ip == address for local in host.facts.addresses):
             continue
         switch = f"/proc/sys/net/ipv{address.version}/ip_nonlocal_bind"
         # With that switch, a program can bind a VIP that another host has at the moment.

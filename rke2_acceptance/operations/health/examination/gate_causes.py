@@ -325,13 +325,13 @@ def _add_registration_cause(
     name = host.node.name
     if isinstance(registered, Unknown) or name in registered.names:
         return
-    known = sanitize(", ".join(sorted(registered.names)), _MAX_TEXT_LENGTH) or "no node"
+    node_names = sanitize(", ".join(sorted(registered.names)), _MAX_TEXT_LENGTH) or "no node"
     unit = host.rke2.name if isinstance(host.rke2, Unit) else "'rke2-*'"
     finding = Finding(
         f"{name} is not registered",
         where=name,
         code=Cause.UNREGISTERED,
-        details=[f"the API has {known}"],
+        details=[f"the API has {node_names}"],
         hint=Diagnose(f"{format_unit_hint(name, unit)}\nkubectl get nodes -o wide"),
     )
     causes.add(finding, symptom_of=[Cause.API_DOWN.on(name)])

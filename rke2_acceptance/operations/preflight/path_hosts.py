@@ -131,5 +131,5 @@ def link_to_blocked_paths(
         for name in find_other_addresses(paths, path_hosts):
             causes["preflight.address-not-chosen", name] = cause
     for finding in findings:
-        cause = causes.get((finding.code, finding.where))
-        yield finding.copy_with(symptom_of=(cause,)) if cause else finding
+        path_cause = causes.get((finding.code, finding.where))
+        yield finding.copy_with(symptom_of=(path_cause,)) if path_cause else finding

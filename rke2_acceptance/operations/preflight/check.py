@@ -347,6 +347,8 @@ class Preflight:
                 self._skip("the paths of the second address", machine.name, _ONE_ADDRESS)
             for portion, reason in list_untested_addresses(machine, host):
                 self._skip(portion, machine.name, reason)
+            missing = comparisons.check_interface(machine, self._pod_network.required_interface)
+            findings = [*findings, *(_locate(finding, machine.name) for finding in missing)]
         report = check_paths(self._ctx, hosts, doubt_other_interface(self._pod_network, machines))
         self._ctx.facts.update(
             paths=report.tested_count,

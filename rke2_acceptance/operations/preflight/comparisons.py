@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from ipaddress import ip_interface
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.components.nodes.setting_keys import (
@@ -92,6 +94,20 @@ def group_machines(
         group.append(machine)
         by_name[machine.name] = group
     return by_name
+
+
+def check_interface(machine: Machine, interface: str) -> Iterator[Finding]:
+    """Yield a finding if the machine lacks the interface that Canal's `flannel.iface` names."""
+    with suppress(ParseError):
+        addresses = machine.host.facts.addresses
+        names = {"", *addresses.values(), *(str(address.ip) for address in addresses)}
+        if machine.is_checked and interface not in names:
+            yield Finding(
+                f"Canal's `flannel.iface` is {excerpt(interface)}, but no such interface has an "
+                "address here",
+                code="invalid-setting",
+                hint=Fix("Correct it in the HelmChartConfig rke2-canal.", Effect.HARMLESS),
+            )
 
 
 def check_node_name(machine: Machine, owners: Sequence[Machine]) -> Iterator[Finding]:

@@ -51,6 +51,7 @@ class PodNetwork:
         doubt: Why the ports may be wrong or incomplete, or "" if they are certain.
         interfaces: The names, ranges or methods by which the values select the tunnel's interface.
         needs_node_ranges: Whether it is known to take the pods' addresses from each Node's range.
+        required_interface: The name or address of an interface that every node must have.
     """
 
     cni: Cni
@@ -58,11 +59,14 @@ class PodNetwork:
     doubt: str = ""
     interfaces: tuple[str, ...] = ()
     needs_node_ranges: bool = False
+    required_interface: str = ""
 
     def as_guess(self, doubt: str) -> PodNetwork:
         """Return the same network, about which nothing is certain enough to fail."""
         ports = tuple(replace(port, is_required=False) for port in self.ports)
-        return replace(self, ports=ports, doubt=doubt, needs_node_ranges=False)
+        return replace(
+            self, ports=ports, doubt=doubt, needs_node_ranges=False, required_interface=""
+        )
 
 
 def describe_pod_network(
@@ -76,7 +80,12 @@ def describe_pod_network(
         return _describe_cilium(_render_cilium_config(values))
     if cni is Cni.CALICO:
         return _describe_calico(values, ip_version)
-    return replace(_describe_flannel(cni, values, ip_version), needs_node_ranges=True)
+    network = replace(_describe_flannel(cni, values, ip_version), needs_node_ranges=True)
+    flannel = _get_mapping(values, "flannel")
+    # Flannel exits if a host lacks that interface, unless a regular expression finds another.
+    if cni is Cni.CANAL and not flannel.get_text("regexIface"):
+        return replace(network, required_interface=flannel.get_text("iface"))
+    return network
 
 
 def _describe_flannel(cni: Cni, values: YamlMapping, ip_version: int) -> PodNetwork:

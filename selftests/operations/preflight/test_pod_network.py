@@ -223,6 +223,23 @@ def test_a_tunnel_on_another_interface_is_not_judged_by_the_nodes_address(run, i
 
 
 @pytest.mark.parametrize(
+    ("values", "is_missing"),
+    [
+        ("iface: ens99", True),
+        ("iface: ens99, backend: host-gw", True),
+        ("iface: eth0", False),
+        ("iface: ens99, regexIface: eth.*", False),
+    ],
+)
+def test_every_host_needs_the_interface_that_canal_is_given(run, values, is_missing):
+    files = {MANIFEST: make_chart_config("canal", f"flannel: {{{values}}}")}
+    machines = describe_pair("", files)
+    outcome = run(machines, lambda *_: None, files=files)
+    hosts = [finding.where for finding in outcome.findings if "`flannel.iface`" in finding]
+    assert hosts == [machine.name for machine in machines if is_missing]
+
+
+@pytest.mark.parametrize(
     ("detection", "blocked", "is_noted"),
     [
         ("", "4789 5473", True),

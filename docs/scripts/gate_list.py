@@ -26,71 +26,78 @@ _PAGE_HEADER = """\
 
 This page lists the [gates of the runbook](#gates-of-the-runbook), with which you bring up a
 cluster, and the [gates of a roll](#gates-of-a-roll), which is an upgrade or a maintenance.
-To learn what one gate checks and what to do if it fails, run `rke2-acceptance explain C.1`.
+To learn what a gate checks and what to do if it fails, run `rke2-acceptance explain GATE`.
 
 ## Gates that are left out
 
 Some gates need a *part* that not every cluster has, such as keepalived or Cilium. The
-[inventory](inventory.md) lists your cluster's parts. If a part is missing, its gates are left out.
-They get no verdict, and the run says why. For example, C.3 is left out on a cluster without
-keepalived. A gate that would wait for C.3 then waits only for the gates that C.3 waits for.
-If all the gates that you selected are left out, the run exits 4.
+[inventory](inventory.md) lists your cluster's parts. A gate that needs an unlisted part is left out
+and gets no verdict. For example, C.3 is left out on a cluster without keepalived. Other gates then
+do not wait for C.3, but they still wait for the prerequisites of C.3. If all the gates that you
+selected are left out, the run exits 4.
 
 Removing a part from the inventory does not hide a failed gate. Later runs and `status` warn about
-the failure, and the Definition of Done stays incomplete until the gate passes.
+the failure, and the runbook's final checklist, the Definition of Done, stays incomplete until the
+gate passes.
 
-The part `runbook-site` stands for the site for which the runbook was written. A cluster without
-this part has only the phases C, D2 and W, and these rules apply:
+The part `runbook-site` means that the cluster is set up with the built-in runbook. Any other
+cluster has only the phases C, D2 and W, with these differences:
 
-- You can run the phases in any order, and you need not adopt the cluster first.
-- Selecting a drill also runs the read-only gates that it waits for. For C.5 and C.6, those are C.1
-  to C.4. For W-1 and W-2, they are D2.nodes and D2.coredns. If you select a drill by the path of
-  its test, select those gates too.
+- You can run the phases in any order, without [adopting](runbook/adopting.md) earlier phases.
+- Selecting a drill also runs its read-only prerequisites: C.1 to C.4 before C.5 or C.6, and
+  D2.nodes and D2.coredns before W-1 or W-2. If you select a drill by the path of its test, you must
+  select the prerequisites yourself.
 - C.3 runs only on the servers that have an API server.
 - A drill that is not safe on your cluster is left out. For example, C.6 never stops a cluster's
   only server.
 
 ## Gates of the runbook
 
-The gates run in the order of this page. A gate is BLOCKED until the gates that it waits for have
-passed, in the same run or in an earlier one. `--with-prerequisites` adds those gates to the run,
-but never adds a drill. Once the agents have joined, no gate waits for phase 0 any longer.
+The gates run in the order of this page. A gate is BLOCKED until its prerequisites have
+passed, in the same run or in an earlier run. `--with-prerequisites` adds the prerequisites to the
+run, except for drills. Once the agents have joined, phase 0 is no longer a prerequisite.
 
-The runbook calls a server a *control plane*, and an agent a *worker*. The tables use its words.
+The runbook calls a server a *control plane*, and an agent a *worker*. The tables use the
+runbook's words. `cp01` is the first server, and the *VIP* is the API's virtual IP address.
 
 | Mark | Meaning |
 |---|---|
 | No mark | The gate only reads. |
 | **drill** | The gate disrupts the cluster, and needs `--authorize=NAME`. |
-| **authorized** | The gate is a preparation for a drill, and also needs `--authorize=NAME`. |
-| **creates** | The gate creates temporary objects and deletes them. `-m "not creates"` skips it. |
+| **authorized** | The gate prepares a drill, and needs `--authorize=NAME`. |
+| **creates** | The gate creates temporary objects. `-m "not creates"` skips the gate. |
 | **attested** | A person signs off with `--attest=GATE=TEXT --operator=NAME`. |
 | **measured or attested** | A person signs off on whatever the suite cannot measure. |
 | **may be deferred** | The verdict is DEFERRED while the cluster is not ready for this gate. |
 | **per node** | The gate has one verdict for each node. |
-| **CLEANUP STOP** | The gate can find a Secret in plaintext, which you must \
+| **CLEANUP STOP** | If the gate finds a Secret unencrypted in etcd, you must \
 [clean up](failed-drill.md). |
 """
 _PHASE_NOTES = {
     Phase.F6: """\
-`-m destructive` selects this phase too. P1 to P4 must pass in the same run as the drills. Before a
-drill stops a server, it repeats P1 and P3 if they are older than the [limits](limits.md)
-`p1_max_age` and `p3_max_age`.
+`-m destructive` selects this phase too. Gates P1 to P4 must pass in the same run as the drills.
+Before a drill stops a server, it repeats P1 and P3 if their results are older than the
+[limits](limits.md) `p1_max_age` and `p3_max_age`.
 """
 }
 _ROLL_HEADER = """\
 ## Gates of a roll
 
-An [upgrade](upgrades.md) and a [maintenance](maintenance.md) have the same four steps. A gate
-applies to every kind of roll unless its row names the kinds. A gate that does not apply to a node,
-such as `node.etcd` on an agent, is left out.
+An [upgrade](upgrades.md) and a [maintenance](maintenance.md) have the same four steps. The column
+"Kinds" limits a gate to upgrades or to some kinds of maintenance. A gate that does not apply to a
+node, such as `node.etcd` on an agent, is left out.
+
+The *target* is the RKE2 version to which you upgrade. The *baseline* is the state of the cluster
+that the step `before` records. A node is *reserved* once the step `next` has allowed you to change
+it. A *Plan* is an object of system-upgrade-controller, and the *release label* is the node label
+that lets a Plan upgrade a node.
 
 If a gate is marked **acceptable**, you can continue despite its failure, for example with
 `--accept='before.snapshot-copy: copies go to tape'`.
 
-Each step begins with a gate that the tables omit, such as `next.state`. It checks that the roll
-can be read, belongs to this cluster, and allows the step now. A gate such as `next.record` appears
-only if the step could not store its result on the cluster.
+The tables omit two gates of each step. `STEP.state` checks that the roll's stored state is
+readable, belongs to this cluster, and allows the step now. `STEP.record` appears only if the step
+could not store its result on the cluster.
 """
 _STEP_NOTES = {
     "before": """\
@@ -101,7 +108,7 @@ _STEP_NOTES = {
   `--accept='before.disk=agent-1: away for repair'`.
 """,
     "next": """\
-Once all servers are upgraded, `next.addons` also requires that RKE2's charts are installed.
+Once all servers are upgraded, `next.addons` also requires that RKE2's Helm charts are installed.
 """,
     "node": """\
 `node.version` compares the whole version, including a suffix such as `rke2r1`. `node.static-pods`
@@ -110,15 +117,21 @@ compares both the manifest and the image of each pod.
     "after": """\
 - `after.charts` requires that each Helm release is `deployed`, and that each changed chart was
   installed by a Job that ran during this roll.
-- `after.labels` only warns if a label has moved to another node.
+- If a label has moved to another node, `after.labels` warns instead of failing.
 """,
 }
 _DEVIATIONS_HEADER = """\
 ## Where a gate differs from the runbook
 
-Some of the runbook's commands do not work as written, or prove too little. Read this section if
-you compare a gate's evidence with the runbook's text.
+Some of the runbook's commands do not work as written, or prove too little. These are the main
+differences. `rke2-acceptance explain GATE` prints the differences of any gate.
 """
+# The deviations of the other gates are details of how they collect their evidence.
+_GATES_WITH_MAIN_DEVIATIONS = frozenset(
+    {"B.1", "B.5", "C.1", "C.2", "C.6", "P1", "F6-1", "F6-2", "F6-3", "F6-1R", "F6-2R"}
+    | {"E.1", "E.2", "D2.status", "D2.ciliumnodes", "D2.dns-utils", "W-1"}
+    | {"F0.plan", "F1.trace", "F2.enc-ii", "G.4", "G.5", "G.9"}
+)
 
 
 def render() -> str:
@@ -139,10 +152,12 @@ def _render_phase(phase: Phase) -> Iterator[str]:
     sentences = []
     if prerequisites := list_phase_prerequisites(phase):
         gate_ids = _format_gate_ids([gate.id for gate in prerequisites])
-        sentences.append(f"This phase waits for {gate_ids}.")
+        sentences.append(f"This phase is BLOCKED until you have passed {gate_ids}.")
     if parts := select_procedure().step_requirements.get(phase):
-        names = " and ".join(f"the part `{part}`" for part in sorted(parts))
-        sentences.append(f"Every gate of this phase needs {names}.")
+        names = " and ".join(f"`{part}`" for part in sorted(parts))
+        sentences.append(
+            f"The phase runs only if the inventory's [parts](inventory.md#parts) include {names}."
+        )
     yield " ".join(sentences) + "\n"
     if phase in _PHASE_NOTES:
         yield _PHASE_NOTES[phase]
@@ -150,7 +165,7 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         (gate.id, _format_claim(gate), _format_gate_ids(gate.depends_on), _format_parts(gate))
         for gate in list_phase_gates(phase)
     ]
-    yield format_table(("Gate", "What a PASS means", "Also waits for", "Parts"), rows)
+    yield format_table(("Gate", "What a PASS means", "Other prerequisites", "Parts"), rows)
 
 
 def _render_step(step: RepeatableStep) -> Iterator[str]:
@@ -203,14 +218,15 @@ def _format_gate_ids(ids: Sequence[str]) -> str:
 
 
 def _format_deviations() -> str:
-    """Return a list that has each statement of the deviations once, under all gates that share it.
+    """Return a list that has each statement of the main deviations once, under all its gates.
 
     Semicolons separate the statements of a gate's `deviation`.
     """
     gates_by_statement = defaultdict(list)
     for gate in GATES:
-        for statement in gate.deviation.split("; ") if gate.deviation else ():
-            gates_by_statement[statement].append(gate.id)
+        if gate.deviation and gate.id in _GATES_WITH_MAIN_DEVIATIONS:
+            for statement in gate.deviation.split("; "):
+                gates_by_statement[statement].append(gate.id)
     sentences_by_gates = defaultdict(list)
     for statement, gate_ids in gates_by_statement.items():
         sentences_by_gates[_format_gate_ids(gate_ids)].append(format_sentence(statement))

@@ -21,8 +21,9 @@ names its key. For example, this gives slow hosts 30 seconds for each command:
 limits: {command: 30}
 ```
 
-Times are in seconds, unless the key's name has another unit. A default that comes from the
-[runbook or its handbook](runbook/phases.md) names that source.
+Times are in seconds, unless the key's name has another unit. If a default comes from the
+[runbook or its handbook](runbook/phases.md), its row names the section. IDs such as C.6 name
+[gates](gates.md), and the [glossary](glossary.md) explains the other terms.
 """
 _SECTIONS = {
     "connect": "Connections and commands",
@@ -58,8 +59,12 @@ def render() -> str:
 
 
 def _format_meaning(docstring: str) -> str:
-    """Return a limit's docstring on one line. If the runbook gives the default, that comes last."""
-    text = " ".join(docstring.split()).removeprefix("Suite: ")
+    """Return the first paragraph of a limit's docstring on one line, with its source at the end.
+
+    Later paragraphs explain the default to developers.
+    """
+    first_paragraph = docstring.partition("\n\n")[0]
+    text = " ".join(first_paragraph.split()).removeprefix("Suite: ")
     if match := _RUNBOOK_DEFAULT.match(text):
         return f"{match[2]} ({match[1]})"
     return text

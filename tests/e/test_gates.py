@@ -201,7 +201,10 @@ def test_cilium_status_is_good(
 
 @gate(
     "E.3",
-    claim="exactly one Cilium agent is Running and Ready on each control plane, and serves it",
+    claim=(
+        "each control plane has exactly one Running and Ready Cilium agent, and no "
+        "agent-not-ready taint"
+    ),
 )
 def test_an_agent_serves_each_control_plane(
     kube: ApiClient, cluster: Cluster, wait: Wait, record: Record

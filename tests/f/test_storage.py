@@ -135,7 +135,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     require_attested_fsid_and_pool(statement(), config, cluster)
 
 
-@gate("F2.pods", claim="the CSI provisioner runs, and one CSI node plugin on every worker")
+@gate("F2.pods", claim="the CSI provisioner runs, and every worker runs one CSI node plugin")
 def test_the_csi_driver_runs(
     kube: ApiClient, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
 ) -> None:

@@ -104,5 +104,5 @@ def test_labels(roll: RollContext) -> None:
     depends_on=["after.nodes"],
 )
 def test_encryption(roll: RollContext) -> None:
-    """The servers' encryption hashes agree."""
+    """All servers have the same encryption configuration."""
     wait_until(roll, "the encryption hashes agree", check_encryption_hashes)

@@ -17,7 +17,7 @@ WITHOUT_BATCHES = "this applies only to agents in batches"
     acceptable=True,
 )
 def test_parallel(roll: RollContext) -> None:
-    """Batches are not combined with custom checks."""
+    """`--parallel` is not combined with custom checks."""
     roll.require(batch.check_no_custom_checks)
 
 
@@ -29,5 +29,5 @@ def test_parallel(roll: RollContext) -> None:
     last=True,
 )
 def test_batch(roll: RollContext) -> None:
-    """The cluster can spare this agent with the reserved ones."""
+    """This agent and the reserved agents can be down together."""
     roll.require(batch.check_batch)

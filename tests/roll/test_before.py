@@ -36,7 +36,7 @@ DRAINS_ARE_AHEAD: Condition = (
     first=True,
 )
 def test_health(roll: RollContext) -> None:
-    """Health has no unaccepted failure, and no undo is open."""
+    """Health has no unaccepted failure, and every drill is undone."""
     health.require_health_before(roll)
     roll.require(target.record_versions)
 
@@ -132,7 +132,7 @@ def test_removed_apis(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_stored_versions(roll: RollContext) -> None:
-    """The target keeps the stored versions of the snapshot CRDs."""
+    """The target supports the stored versions of the VolumeSnapshot CRDs."""
     roll.require(stored_versions.check_stored_versions)
 
 
@@ -174,7 +174,7 @@ def test_room(roll: RollContext) -> None:
     stop="The suite would end together with its host, and could not check that node.",
 )
 def test_access(roll: RollContext) -> None:
-    """The roll does not take down the suite's own host."""
+    """The roll does not take down the host that runs the suite."""
     preflight.announce_outages(roll)
     roll.require(preflight.check_access)
 
@@ -223,7 +223,7 @@ def test_disk_of_node(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_budgets_for_node(roll: RollContext) -> None:
-    """No budget or unmanaged pod blocks this node's drain."""
+    """No PodDisruptionBudget or unmanaged pod blocks this node's drain."""
     wait_until(roll, f"the budgets allow the drain of {roll.node.name}", preflight.check_budgets)
 
 
@@ -234,7 +234,7 @@ def test_budgets_for_node(roll: RollContext) -> None:
     only_if=SERVERS_CHANGE,
 )
 def test_snapshot_after(roll: RollContext) -> None:
-    """An intact snapshot was taken after the last node."""
+    """An intact snapshot was taken after the last node had passed."""
     roll.require(snapshots.check_snapshot_after, snapshots.plan_verification)
 
 

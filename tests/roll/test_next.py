@@ -32,7 +32,7 @@ VOLUME_CHECKS = [check_claims, check_longhorn_volumes]
     requires=[Part.ETCD],
 )
 def test_quorum(roll: RollContext) -> None:
-    """The etcd members are healthy enough for this node to go."""
+    """The etcd cluster keeps its quorum without this node."""
     wait_until(roll, f"etcd can spare {roll.node.name}", check_quorum_without_node)
 
 
@@ -43,7 +43,7 @@ def test_quorum(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_outage(roll: RollContext) -> None:
-    """No API outage is expected, or it is acknowledged."""
+    """The API stays available while this node is down."""
     roll.require(check_no_outage)
 
 
@@ -79,7 +79,7 @@ def test_vip(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_nodes(roll: RollContext) -> None:
-    """No node is in transition."""
+    """No node is down, restarting, cordoned or partly upgraded."""
     wait_until(roll, "no node is in transition", check_nodes)
 
 
@@ -91,7 +91,7 @@ def test_nodes(roll: RollContext) -> None:
     depends_on=["next.nodes"],
 )
 def test_order(roll: RollContext) -> None:
-    """Every server runs the target before this agent goes."""
+    """Every server runs the target before this agent is upgraded."""
     description = f"every server runs {roll.state.target}"
     wait_until(roll, description, check_servers_upgraded, check_skipped_servers_minor)
 
@@ -138,7 +138,7 @@ def test_volumes(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_redundancy(roll: RollContext) -> None:
-    """Workloads can spare this node beside any that are down."""
+    """Workloads survive losing this node and the nodes already down."""
     wait_until(roll, f"the workloads can spare {roll.node.name}", check_with_absent_nodes)
 
 
@@ -149,7 +149,7 @@ def test_redundancy(roll: RollContext) -> None:
     last=True,
 )
 def test_recheck(roll: RollContext) -> None:
-    """The cluster can still spare this node after any waiting."""
+    """Quorum, the API and the nodes still pass at the end of this step."""
     wait_until(roll, f"the cluster can spare {roll.node.name}", check_safety_again)
     roll.facts["observed"] = (
         "After the other gates, etcd's members, the other API servers and the nodes were read "

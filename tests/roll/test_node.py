@@ -43,7 +43,7 @@ def test_version(roll: RollContext) -> None:
     depends_on=CHANGE_GATES,
 )
 def test_etcd(roll: RollContext) -> None:
-    """The server is an etcd voter, under one leader."""
+    """The server is a voting etcd member, and etcd has one leader."""
     wait_until(roll, f"{roll.node.name} is an etcd voter", etcd.check_voter)
 
 
@@ -63,7 +63,7 @@ def test_service(roll: RollContext) -> None:
     depends_on=["node.service"],
 )
 def test_ready(roll: RollContext) -> None:
-    """The right kubelet has reported Ready since the restart."""
+    """The kubelet has the expected version and has reported Ready again."""
     wait_until(roll, f"{roll.node.name} is Ready", recovery.check_kubelet)
 
 
@@ -84,7 +84,7 @@ def test_static_pods(roll: RollContext) -> None:
     depends_on=["node.static-pods", "node.encryption-key"],
 )
 def test_api(roll: RollContext) -> None:
-    """Its own API server is up to date and can read Secrets."""
+    """The node's API server is up to date and can read Secrets."""
     wait_until(roll, f"the API server of {roll.node.name} works", recovery.check_api_server)
     version = f"reports {roll.state.target}, " if roll.state.target else ""
     roll.facts["observed"] = (
@@ -99,7 +99,7 @@ def test_api(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_pods(roll: RollContext) -> None:
-    """Its CNI pod and its DaemonSet pods are Ready."""
+    """The node's CNI pod and DaemonSet pods are Ready."""
     description = f"the DaemonSet pods on {roll.node.name} are Ready"
     wait_until(roll, description, recovery.check_daemon_set_pods)
 
@@ -116,7 +116,7 @@ def test_schedulable(roll: RollContext) -> None:
 
 @node.gate("settled", stop=f"The node is not stable. {REPAIR}", last=True)
 def test_settled(roll: RollContext) -> None:
-    """The node stays healthy for the settling time."""
+    """The node stays healthy for `limits.roll_settle` seconds."""
     recovery.require_settled(roll)
     if registered := roll.query(Nodes).node_object(roll.node):
         roll.saved["version"] = sanitize(registered.kubelet, 60)

@@ -24,7 +24,7 @@ def test_plan_settings(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_plan_selector(roll: RollContext) -> None:
-    """No Plan can start a node by itself."""
+    """No Plan can upgrade a node that lacks the release label."""
     roll.require(plans.check_plans_wait_for_release)
 
 
@@ -34,7 +34,7 @@ def test_plan_selector(roll: RollContext) -> None:
     kinds=[RollKind.UPGRADE],
 )
 def test_no_earlier_release(roll: RollContext) -> None:
-    """No node has the label or a job of an earlier roll."""
+    """No release label or upgrade Job remains from an earlier roll."""
     roll.require(upgrade_jobs.check_no_other_release)
 
 
@@ -46,7 +46,7 @@ def test_no_earlier_release(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_plans_start_no_other_node(roll: RollContext) -> None:
-    """No Plan would stall or start another node."""
+    """No Plan would stall, or would upgrade another node."""
     roll.require(plans.check_no_other_node_can_start)
 
 
@@ -57,7 +57,7 @@ def test_plans_start_no_other_node(roll: RollContext) -> None:
     depends_on=["next.quorum", "next.api"],
 )
 def test_no_other_release(roll: RollContext) -> None:
-    """No node has the release label or a job out of turn."""
+    """No node has the release label or an upgrade Job before its turn."""
     roll.require(upgrade_jobs.check_no_other_release)
 
 
@@ -67,5 +67,5 @@ def test_no_other_release(roll: RollContext) -> None:
     kinds=[RollKind.UPGRADE],
 )
 def test_no_release_is_left(roll: RollContext) -> None:
-    """No node has the release label or a job any more."""
+    """No node has the release label or an upgrade Job any more."""
     roll.require(upgrade_jobs.check_no_other_release)

@@ -43,7 +43,7 @@ def test_no_test_pods(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_node(roll: RollContext) -> None:
-    """Its pods reach other nodes, Services and DNS."""
+    """The node's pods reach other nodes, Services and DNS."""
     roll.require_working_network(roll)
 
 

@@ -46,7 +46,7 @@ def test_configuration(roll: RollContext) -> None:
 # In `--accept=before.token=NODE`, the name of the node would be redacted as a secret.
 @before.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token(roll: RollContext) -> None:
-    """Each node has the cluster's token and its own password."""
+    """Each node has the cluster's token and its own node password."""
     roll.require(check_tokens, check_node_passwords)
     roll.facts["observed"] = (
         "The join credentials of the nodes have no unaccepted difference from the cluster's."
@@ -55,7 +55,7 @@ def test_token(roll: RollContext) -> None:
 
 @before.gate("prerequisites", stop=PREREQUISITES_STOP, kinds=IN_PLACE, acceptable=True)
 def test_prerequisites(roll: RollContext) -> None:
-    """Each node has what its configuration refers to."""
+    """Each node has everything that RKE2 and its settings require."""
     roll.require(check_prerequisites)
     roll.facts["observed"] = (
         "The files and programs that RKE2 needs on the nodes have no unaccepted problem."
@@ -84,7 +84,7 @@ def test_configuration_of_node(roll: RollContext) -> None:
 
 @next_node.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token_of_node(roll: RollContext) -> None:
-    """The node has the cluster's token and its own password."""
+    """The node has the cluster's token and its own node password."""
     roll.require(check_tokens, check_node_passwords)
     roll.facts["observed"] = (
         f"The join credentials of {roll.node.name} have no unaccepted difference from the "
@@ -94,7 +94,7 @@ def test_token_of_node(roll: RollContext) -> None:
 
 @next_node.gate("prerequisites", stop=PREREQUISITES_STOP, kinds=IN_PLACE, acceptable=True)
 def test_prerequisites_of_node(roll: RollContext) -> None:
-    """The node has what its configuration refers to."""
+    """The node has everything that RKE2 and its settings require."""
     roll.require(check_prerequisites)
     roll.facts["observed"] = (
         f"The files and programs that RKE2 needs on {roll.node.name} have no unaccepted problem."

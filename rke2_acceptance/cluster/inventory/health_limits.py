@@ -8,63 +8,112 @@ class NodeLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     certificate_fail_days: float = 30.0
-    """A certificate with fewer days left than this fails, in time for a planned restart."""
+    """Health fails if a certificate expires within this many days.
+
+    That leaves time for a planned restart.
+    """
     certificate_warn_days: float = 120.0
-    """A certificate with fewer days left than this is a warning. A restart then renews it."""
+    """Health warns if a certificate expires within this many days. Restarting RKE2 then renews the
+    certificate.
+    """
     ca_fail_days: float = 365.0
-    """A CA with fewer days left than this fails, because new certificates would expire with it."""
+    """Health fails if a CA expires within this many days.
+
+    New certificates would expire together with the CA.
+    """
 
     snapshot_grace: float = 3600.0
-    """How long after its scheduled time a snapshot may still be missing."""
+    """How late a scheduled etcd snapshot may be."""
     snapshot_copy_age: float = 86400.0
-    """The maximum age of the off-node copy, unless snapshots are scheduled less often."""
+    """The maximum age of the newest off-node copy of a snapshot. A longer snapshot schedule extends
+    this limit.
+    """
 
     etcd_quota_percent: float = 80.0
-    """How much of its quota etcd's database may use. At 100 %, writes stop."""
+    """The share of its quota that etcd's database may use. At 100 %, writes stop."""
     etcd_in_use_percent: float = 50.0
-    """A database file is reported as fragmented if less than this share of it is in use."""
+    """Health reports etcd's database file as fragmented if data fills less than this share of the
+    file.
+    """
     etcd_defragment_bytes: int = 100_000_000
     """A database with less data than this is never reported as fragmented."""
     etcd_slow_percent: float = 1.0
     """The share of etcd's operations that may exceed the latency limits below."""
     etcd_fsync_warn: float = 0.01
-    """An fsync that is slower than this is a warning. The default is from etcd's hardware guide."""
+    """Health warns if etcd's fsyncs take longer than this.
+
+    The default is from etcd's hardware guide.
+    """
     etcd_fsync_fail: float = 0.5
-    """An fsync that is slower than this fails. The default is from etcd's own alert."""
+    """Health fails if etcd's fsyncs take longer than this.
+
+    The default is from etcd's own alert.
+    """
     etcd_commit_fail: float = 0.25
-    """A commit that is slower than this fails. The default is from etcd's own alert."""
+    """Health fails if etcd's commits take longer than this.
+
+    The default is from etcd's own alert.
+    """
     etcd_request_warn: float = 0.15
-    """A request or a round trip that is slower than this is a warning, as in etcd's alerts."""
+    """Health warns if etcd's requests, or round trips between members, take longer than this.
+
+    The default is from etcd's own alerts.
+    """
     etcd_failed_requests_percent: float = 1.0
-    """The share of etcd's requests that may fail, as in etcd's own alert."""
+    """The share of etcd's requests that may fail.
+
+    The default is from etcd's own alert.
+    """
     etcd_elections: int = 3
-    """More leader elections than this in 24 hours fail. Any election is a warning."""
+    """Health fails if etcd has more leader elections than this in 24 hours. Any election causes a
+    warning.
+    """
     etcd_failed_proposals: int = 5
-    """How many of etcd's writes may fail in 24 hours. An election loses a few."""
+    """How many of etcd's writes may fail in 24 hours.
+
+    A few writes fail in every leader election.
+    """
     etcd_slow_applies: int = 10
-    """How many requests etcd may apply slowly in 24 hours. Large lists cause a few."""
+    """How many requests etcd may report as slow to apply in 24 hours.
+
+    Large list requests cause a few slow applies.
+    """
 
     disk_free_percent: float = 10.0
-    """The share of space and of inodes that must be free. The kubelet evicts at 5 %."""
+    """The share of disk space and of inodes that must be free. The kubelet evicts pods at 5 %."""
     disk_forecast_percent: float = 40.0
     """A file system with more free space than this is not reported as filling up."""
     forecast: float = 86400.0
-    """A disk or an etcd database that will be full within this time is a warning."""
+    """Health warns if a disk or etcd's database will be full within this time."""
     memory_available_percent: float = 10.0
-    """The share of memory that must be available. RKE2 sets no eviction threshold."""
+    """The share of memory that must be available.
+
+    RKE2 sets no eviction threshold for memory.
+    """
     service_restarts: int = 2
     """How often systemd may restart RKE2 or keepalived in 24 hours."""
     service_total_restarts: int = 20
-    """How many restarts since the boot the first day's runs allow. Joining causes a few."""
+    """How many times systemd may have restarted a service since boot. This limit applies only until
+    health has watched the service for a day.
+
+    A node that joins the cluster restarts a few times.
+    """
 
     kernel_table_warn_percent: float = 70.0
-    """Using more of the conntrack entries, PIDs or file descriptors than this is a warning."""
+    """Health warns if more than this share of the conntrack entries, PIDs or file descriptors is in
+    use.
+    """
     kernel_table_fail_percent: float = 90.0
-    """Using more of the conntrack entries, PIDs or file descriptors than this fails."""
+    """Health fails if more than this share of the conntrack entries, PIDs or file descriptors is in
+    use.
+    """
     network_errors_percent: float = 1.0
-    """The share of an interface's packets that may have errors, as in node-mixin."""
+    """The share of a network interface's packets that may have errors.
+
+    The default is from node-mixin.
+    """
     cpu_busy_percent: float = 90.0
-    """The daily average of CPU usage above which a node has no reserve."""
+    """Health warns if a node's daily average of CPU usage exceeds this."""
     load_per_cpu: float = 2.0
     """The 15-minute load average per CPU above which a node is saturated."""
     major_faults_per_second: float = 500.0
@@ -78,58 +127,92 @@ class ClusterLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     transition: float = 900.0
-    """How long a rollout, a pod's start or a sync may take before it is a finding."""
+    """How long a rollout, a pod's start or a similar change may take before health reports it."""
     pod_restarts: int = 2
-    """More restarts of one container than this in 24 hours fail. Any restart is a warning."""
+    """Health fails if a container restarts more often than this in 24 hours. Any restart causes a
+    warning.
+    """
     node_flaps: int = 2
-    """How often a node may become Ready again in 24 hours. A reboot counts once."""
+    """How many times a node may go from NotReady to Ready in 24 hours. A reboot counts once."""
     leader_lease_age: float = 15.0
-    """The age at which a leader's Lease counts as expired. This is Kubernetes' default."""
-    stuck_deletion: float = 3600.0
-    """A namespace or a released volume whose deletion takes longer than this is a warning."""
-    neglected: float = 86400.0
-    """A stuck deletion, or a CronJob whose runs all fail, fails after this long."""
-    job_duration: float = 43200.0
-    """A Job without a deadline that runs longer than this is a warning (KubeJobNotCompleted)."""
-    volume_free_warning_percent: float = 15.0
-    """A volume with less free space or inodes than this is a warning, as in kubernetes-mixin."""
-    volume_free_percent: float = 3.0
-    """A volume with less free space or inodes than this fails, as in kubernetes-mixin."""
-    webhook_ca_days: float = 21.0
-    """A webhook's CA with fewer days left than this fails. cert-manager renews at 30 days.
+    """The age at which a leader's Lease counts as expired.
 
-    A CA that is valid for less than 89 days needs to have only a tenth of that time left.
+    The default is that of Kubernetes.
+    """
+    stuck_deletion: float = 3600.0
+    """Health warns if deleting a namespace or a released volume takes longer than this."""
+    neglected: float = 86400.0
+    """Health fails, instead of warning, once a deletion has been stuck or a CronJob has kept
+    failing for this long.
+    """
+    job_duration: float = 43200.0
+    """Health warns if a Job without a deadline runs longer than this.
+
+    The default is from the alert KubeJobNotCompleted.
+    """
+    volume_free_warning_percent: float = 15.0
+    """Health warns if less than this share of a volume's space or inodes is free.
+
+    The default is from kubernetes-mixin.
+    """
+    volume_free_percent: float = 3.0
+    """Health fails if less than this share of a volume's space or inodes is free.
+
+    The default is from kubernetes-mixin.
+    """
+    webhook_ca_days: float = 21.0
+    """Health fails if a webhook's CA expires within this many days. If the CA's whole lifetime is
+    under 89 days, the limit is at most a tenth of that lifetime.
+
+    cert-manager renews a CA 30 days before it expires.
     """
     quota_used_percent: float = 90.0
-    """A ResourceQuota that is used beyond this is a warning (KubeQuotaAlmostFull)."""
+    """Health warns if more than this share of a ResourceQuota is used.
+
+    The default is from the alert KubeQuotaAlmostFull.
+    """
     quota_overcommit_percent: float = 150.0
-    """How much of the cluster's CPU or memory all quotas together may promise."""
+    """The maximum sum of all ResourceQuotas, as a share of the cluster's CPU or memory."""
     node_pods_percent: float = 95.0
-    """A node that uses more of its pod capacity than this is a warning (KubeletTooManyPods)."""
+    """Health warns if a node uses more than this share of its pod capacity.
+
+    The default is from the alert KubeletTooManyPods.
+    """
     kubelet_request: float = 5.0
     """The timeout for a request to a kubelet through the API server. Raise it on a slow link."""
     parallel_kubelets: int = 8
-    """How many kubelets are queried at once. This limits the load on the API server."""
-    pleg_relist: float = 10.0
-    """How long a kubelet may take to list its containers, as in kubernetes-mixin."""
-    pod_sync: float = 60.0
-    """How long a kubelet may take to start or update a pod, as in kubernetes-mixin.
+    """How many kubelets are queried at once.
 
-    The kubelet's histogram ends at 10 s, so the suite estimates longer times from their sum.
+    This limits the load on the API server.
+    """
+    pleg_relist: float = 10.0
+    """How long a kubelet may take to list its containers.
+
+    The default is from kubernetes-mixin.
+    """
+    pod_sync: float = 60.0
+    """How long a kubelet may take to start or update a pod.
+
+    The default is from kubernetes-mixin. The kubelet's histogram ends at 10 s, so the suite
+    estimates longer times from their sum.
     """
     kubelet_slow_percent: float = 1.0
-    """The share of a day's listings or pod starts that may exceed the two limits above."""
+    """The share of a kubelet's operations in a day that may exceed `pleg_relist` or `pod_sync`."""
     api_error_percent: float = 1.0
     """The share of a day's API requests that may return a 5xx status."""
     api_min_requests: int = 8640
-    """Error rates are computed as if there had been at least this many requests in a day.
+    """If the API had fewer requests than this in a day, its error rate is computed as a share of
+    this number.
 
-    A kubelet sends that many just to renew its Lease.
+    A kubelet sends that many requests just to renew its Lease.
     """
     api_terminated_percent: float = 20.0
     """The share of a day's requests that an API server may terminate under load."""
     aggregated_api_errors: int = 10
-    """How often aggregated APIs may be unavailable in 24 hours. A rollout causes a few."""
+    """How many times aggregated APIs, such as metrics-server, may be unavailable in 24 hours.
+
+    A rollout causes a few such errors.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -137,8 +220,13 @@ class AddonLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     pod_addresses_used_percent: float = 80.0
-    """How many of a node's pod addresses may be in use. Each pod needs one."""
+    """The share of a node's pod IP addresses that may be in use."""
     cilium_identities_used_percent: float = 80.0
-    """How many of Cilium's 65,535 identities may be in use. Each new set of labels needs one."""
+    """The share of Cilium's 65,535 identities that may be in use. Each distinct set of labels uses
+    an identity.
+    """
     argocd_status_age: float = 900.0
-    """How long ago Argo CD may last have compared an Application. It does so every 180 s."""
+    """The maximum time since Argo CD last compared an Application with Git.
+
+    Argo CD compares each Application every 180 s.
+    """

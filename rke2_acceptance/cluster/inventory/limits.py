@@ -2,7 +2,7 @@
 
 Values are in seconds unless the name says otherwise. The inventory's `limits:` table can override
 each of them. The prefix "Suite" marks a default that comes from neither the runbook nor the
-handbook. `docs/limits.md` is generated from these docstrings.
+handbook. `docs/limits.md` is generated from the first paragraph of each docstring.
 """
 
 from __future__ import annotations
@@ -44,16 +44,16 @@ class RollLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     roll_node: float = 1800.0
-    """Suite: How long a node may take to pass its gates, and how long health excuses it.
+    """Suite: How long a node may take to pass its gates after you change it. Health tolerates a
+    reserved node that is down for the same time.
 
     RKE2 itself gives up on replacing its static pods after 30 minutes.
     """
     roll_recovery: float = 600.0
     """Suite: How long `next` and `after` wait for workloads, add-ons and charts to recover."""
     roll_wait_max: float = 14400.0
-    """Suite: How long one step of a roll may wait in all while something advances.
-
-    `roll_node` and `roll_recovery` count from the last progress, such as a pod that was updated.
+    """Suite: The longest time that one step may wait. Until then, any progress, such as an updated
+    pod, restarts the timeouts `roll_node` and `roll_recovery`.
     """
     roll_poll: float = 5.0
     """Suite: The interval between checks of a node or of the cluster during a roll."""
@@ -62,9 +62,12 @@ class RollLimits:
     roll_idle: float = 14400.0
     """Suite: How long `watch` waits for the next node to change, or for the final snapshot."""
     roll_start_max_age: float = 3600.0
-    """Suite: The maximum age of the snapshot and of `before` when the first node starts."""
+    """Suite: When the first node starts, neither the snapshot nor the result of the step `before`
+    may be older than this.
+    """
     roll_mixed_versions: float = 86400.0
-    """Suite: How long after the start of an upgrade health excuses mixed versions."""
+    """Suite: How long health tolerates nodes with different versions after an upgrade has started.
+    """
     roll_disk_free_bytes: int = 3 * 2**30
     """Suite: The free space that each node needs for the images of the new RKE2 version."""
 
@@ -76,7 +79,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     connect: float = 10.0
     """Suite: The timeout for the TCP connection, SSH handshake and authentication with a host."""
     command: float = 15.0
-    """Suite: The timeout for a command on a host, unless it has a more specific limit."""
+    """Suite: The timeout for a command on a host, unless a more specific limit applies."""
     etcd: float = 15.0
     """Suite: The timeout for an `etcdctl` call through `kubectl exec`."""
     kubectl: float = 20.0
@@ -86,15 +89,21 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     ping: float = 15.0
     """Suite: The timeout for a whole `ping -c 3` (runbook gate B, F1)."""
     reconnect_backoff: float = 5.0
-    """Handbook 2: The pause before a second SSH connection, because the bastion rate-limits."""
+    """Handbook 2: The pause before the suite reconnects over SSH.
+
+    The bastion limits the rate of new connections.
+    """
     clock_skew: float = 2.0
-    """Suite: The clock skew between two hosts above which comparing their times is UNKNOWN."""
+    """Suite: If two hosts' clocks differ by more than this, a check that compares their times is
+    UNKNOWN.
+    """
     parallel_commands: int = 8
-    """Suite: The number of concurrent commands on the bastion connection; sshd allows ten."""
+    """Suite: How many commands run at once on the connection to the bastion. sshd allows ten."""
     read_cap_bytes: int = 16 * 1024 * 1024
     """Suite: The maximum size of a command's output. The excess is dropped and reported."""
     evidence_cap_bytes: int = 64 * 1024
-    """Suite: The maximum size of an output in a log line. The rest goes to a separate file."""
+    """Suite: How much of a command's output the apply log stores. The rest goes to a separate file.
+    """
 
     vip_settle: float = 10.0
     """Runbook gate C: How long a moving VIP may take to settle on one server."""
@@ -104,107 +113,157 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     keepalived's check can fall and rise once in 10 s.
     """
     vip_poll: float = 1.0
-    """Suite: The interval between checks of which node holds the VIP (advert_int is 1 s)."""
-    vip_failover: float = 10.0
-    """Runbook gate C: How long the VIP may take to reach the best healthy peer.
+    """Suite: The interval between checks of which node holds the VIP.
 
-    It is counted from the moment keepalived is stopped.
+    It matches keepalived's advert_int of 1 s.
+    """
+    vip_failover: float = 10.0
+    """Runbook gate C: How long the VIP may take to move to the next server after keepalived is
+    stopped.
+
+    The next server is the healthy one with the highest priority.
     """
     api_port_open: float = 600.0
-    """Runbook B: The timeout of `wait_for 127.0.0.1:6443`, also used after a server restart."""
+    """Runbook B: How long a starting server may take to open the API's port.
+
+    The runbook uses this timeout for `wait_for 127.0.0.1:6443`.
+    """
 
     outage_longest: float = 10.0
-    """Suite: The maximum length of the single API outage that stopping a server may cause (C.6)."""
+    """Suite: How long the API may be unavailable when a drill stops a server. Only one outage is
+    allowed.
+    """
     outage_window: float = 15.0
-    """Suite: The period after the stop within which that API outage must lie (C.6)."""
+    """Suite: An API outage must end within this time after a drill has stopped a server."""
     outage_watch: float = 60.0
-    """Suite: How long the server stays stopped while the API is sampled."""
+    """Suite: How long a drill leaves a server stopped while it probes the API."""
     outage_lease: float = 40.0
-    """Suite: How long each other Ready node may take to renew its Lease once a server is down.
+    """Suite: How long the other Ready nodes may take to renew their Leases after a drill has
+    stopped a server.
 
-    A kubelet renews it every 10 s, and it expires after 40 s.
+    A kubelet renews its Lease every 10 s, and the Lease expires after 40 s.
     """
     undo_failover: float = 120.0
-    """Suite: The delay after which the undo of C.5 starts keepalived, unless it was disarmed."""
+    """Suite: If drill C.5 has not started keepalived again after this time, a timer on the server
+    starts it.
+    """
     undo_outage: float = 600.0
-    """Suite: The delay after which the undo of C.6 and F6-2 starts rke2-server.
-
-    It must exceed `outage_watch` plus the drill's waits.
+    """Suite: If drill C.6 or F6-2 has not started rke2-server again after this time, a timer on the
+    server starts it. The value must exceed `outage_watch` plus the drill's waits.
     """
     sampler_interval: float = 0.25
-    """Suite: The interval between the starts of two API availability samples."""
-    sampler_request: float = 1.0
-    """Suite: The total timeout for one API availability sample.
+    """Suite: The interval between probes of the API during a drill.
 
-    TCP retransmits a lost first packet after 1 s. With a longer timeout, a sample that started
-    during an outage would succeed on the retransmission and hide the outage.
+    It is measured from the start of one probe to the start of the next.
+    """
+    sampler_request: float = 1.0
+    """Suite: The timeout for one probe of the API during a drill. A longer timeout can hide an
+    outage.
+
+    TCP retransmits a lost first packet after 1 s. With a longer timeout, a probe that started
+    during an outage would succeed on the retransmission.
     """
     sampler_baseline: float = 5.0
-    """Suite: How long the API is sampled before the fault. Any failed sample prevents the drill."""
+    """Suite: How long a drill probes the API before it disrupts anything. If a probe fails, the
+    drill does not start.
+    """
     sampler_blind: float = 2.0
-    """Suite: How long a drill may lose its connection to the admin host before it is UNKNOWN."""
+    """Suite: A drill is UNKNOWN if it loses its connection to the admin host for longer than this.
+    """
     sampler_blind_total: float = 5.0
-    """Suite: The total time for which one drill may lose its connection to the admin host."""
+    """Suite: A drill is UNKNOWN if its losses of the connection to the admin host add up to more
+    than this.
+    """
     authorization_window: float = 2700.0
-    """Suite: How long an authorization remains valid (`--window=45m`)."""
+    """Suite: How long `--authorize` remains valid. `--window` overrides this limit."""
     authorization_countdown: float = 10.0
-    """Suite: How long a terminal shows the plan before the first change."""
+    """Suite: How long the terminal shows a drill's plan before the drill starts."""
 
     p1_max_age: float = 300.0
-    """Suite: The maximum age of the quorum and API evidence (P1) before a server is stopped."""
+    """Suite: Before a drill stops a server, it repeats gate P1 (quorum and API) if the result is
+    older than this.
+    """
     p3_max_age: float = 900.0
-    """Suite: The maximum age of the snapshot copy's checksum evidence (P3) before a stop."""
+    """Suite: Before a drill stops a server, it repeats gate P3 (the snapshot's checksum) if the
+    result is older than this.
+    """
     snapshot_save: float = 180.0
-    """Suite: The timeout for `rke2 etcd-snapshot save`, whose client times out after 120 s."""
+    """Suite: The timeout for `rke2 etcd-snapshot save`.
+
+    The command's own client times out after 120 s.
+    """
     snapshot_copy: float = 900.0
     """Suite: The timeout for copying a snapshot from the first server to the bastion."""
     free_space_factor: float = 3.0
-    """Suite: The free space that F6-3 needs on each server, as a multiple of its etcd database."""
+    """Suite: The free space that the restore drill needs on each server, as a multiple of the size
+    of etcd's database.
+    """
     server_stop: float = 120.0
     """Suite: How long ports 2379 and 6443 may stay open after a server is stopped."""
     cluster_reset: float = 1200.0
-    """Handbook 5: The timeout for the cluster reset, which takes 10 to 20 minutes.
-
-    A timeout causes a FREEZE. The reset is never killed.
+    """Handbook 5: The timeout for the cluster reset, which takes 10 to 20 minutes. A timeout causes
+    a FREEZE, but the reset keeps running.
     """
     peer_rejoin: float = 600.0
-    """Runbook B (`wait_for` 600 s): How long a started peer may take to become an etcd voter."""
-    persist_failure: float = 120.0
-    """Runbook F6-3 step 6: How long `failed to start` may recur after a server starts."""
-    journal_quiet: float = 120.0
-    """Suite: How long an error must be absent from the journal to count as resolved.
+    """Runbook B: How long a restarted server may take to become a voting etcd member.
 
-    It is also the longest wait for that.
+    The runbook gives `wait_for` 600 s.
+    """
+    persist_failure: float = 120.0
+    """Runbook F6-3 step 6: How long a starting server may keep logging `failed to start`."""
+    journal_quiet: float = 120.0
+    """Suite: An error counts as resolved once the journal has not repeated it for this long.
+
+    The gate also waits at most this long for the errors to stop.
     """
 
     cilium_status: float = 300.0
-    """Suite: How long `cilium status` may wait for all agents to respond (the CLI's default)."""
+    """Suite: How long `cilium status` may wait for all Cilium agents to respond.
+
+    The default is that of the CLI.
+    """
     cilium_status_call: float = 30.0
-    """Suite: The timeout for one `cilium status` call. It can deadlock, so it gets three tries."""
+    """Suite: The timeout for one `cilium status` call. The suite tries three times.
+
+    The command can deadlock.
+    """
     worker_registered: float = 600.0
-    """Runbook D: How long an agent may take to register (60 tries 10 s apart)."""
+    """Runbook D: How long an agent may take to register.
+
+    The runbook tries 60 times, 10 s apart.
+    """
     worker_registered_poll: float = 10.0
     """Runbook D: The interval between checks of whether an agent has registered."""
     nodes_ready: float = 600.0
-    """Runbook D2: How long all nodes may take to become Ready (60 tries 10 s apart)."""
+    """Runbook D2: How long all nodes may take to become Ready.
+
+    The runbook tries 60 times, 10 s apart.
+    """
     nodes_ready_poll: float = 10.0
     """Runbook D2: The interval between checks of whether the nodes are Ready."""
     lease_age: float = 60.0
-    """Suite: A node whose Lease is older counts as not Ready, whatever its condition says."""
+    """Suite: A node counts as not Ready if its Lease is older than this, even if its status says
+    Ready.
+    """
     dns_pod_ready: float = 300.0
-    """Runbook D2: The `kubectl wait` timeout for the jessie-dnsutils and scheduling pods."""
+    """Runbook D2: How long the test pods of D2.dns, D2.sched and D2.netpol may take to start."""
     dns_utils_ready: float = 120.0
-    """Runbook D2: The `kubectl wait` timeout for the busybox pod."""
+    """Runbook D2: How long the busybox pod of D2.dns-utils may take to become Ready."""
     connectivity_test: float = 1800.0
     """Suite: The timeout for a whole `cilium connectivity test`."""
     connectivity_end: float = 60.0
-    """Suite: How long a timed-out connectivity test may clean up before it is killed."""
+    """Suite: How long `cilium connectivity test` gets to clean up after a timeout, before it is
+    killed.
+    """
     hubble_since: float = 300.0
-    """Runbook D2: How far back flows are read (`hubble observe --since 5m`)."""
+    """Runbook D2: How far into the past `hubble observe` reads flows."""
     hubble: float = 30.0
     """Suite: The timeout for a `hubble` command, including its port forward to hubble-relay."""
     hubble_last: int = 20
-    """Suite: The number of flows that `hubble observe` prints per node (the CLI's default)."""
+    """Suite: The number of flows that `hubble observe` prints per node.
+
+    The default is that of the CLI.
+    """
     hubble_growth: float = 60.0
     """Suite: How long hubble-relay may take to see a new flow.
 
@@ -215,65 +274,83 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     netpol_probe: float = 5.0
     """Runbook D2: The timeout of the `wget` to the pod that a network policy isolates."""
     dns_lookup: float = 45.0
-    """Suite: The timeout for an `nslookup` in a pod, which itself times out after about 30 s."""
+    """Suite: The timeout for an `nslookup` in a pod.
+
+    nslookup itself times out after about 30 s.
+    """
     trial_settles: float = 60.0
     """Suite: How long a temporary service account, endpoint or policy may take to become active."""
     trial_poll: float = 1.0
-    """Suite: The interval between checks of temporary objects."""
+    """Suite: The interval between checks of the suite's temporary Kubernetes objects."""
     trial_removal: float = 120.0
-    """Suite: How long deleting a temporary namespace may take before manual removal is advised."""
+    """Suite: How long the suite waits for a temporary namespace to be deleted. It then asks you to
+    remove the namespace.
+    """
     trial_lives: float = 900.0
-    """Suite: The lifetime of a test pod, after which it exits even if it was never deleted."""
+    """Suite: A test pod exits after this time, even if nobody deletes it."""
 
     network_pod_ready: float = 120.0
     """Suite: How long a pod of the network test may take to start, including the image pull."""
     network_accept: float = 20.0
-    """Suite: How long a kubelet may take to accept a test pod before its node counts as dead."""
+    """Suite: A node counts as dead if its kubelet has not accepted a test pod after this time."""
     network_probe: float = 2.0
-    """Suite: The timeout for one probe of the network test, rounded up to seconds in a pod."""
+    """Suite: The timeout for one probe. Probes that are sent from a pod round the timeout up to
+    whole seconds.
+    """
     network_retries: int = 3
-    """Suite: How often a failed probe is repeated, and how often in a row it must then pass."""
+    """Suite: How many times a failed probe is retried. The probe must then pass this many times in
+    a row.
+    """
     network_service: float = 20.0
     """Suite: How long a new Service may take to work on every node."""
     network_parallel: int = 48
-    """Suite: The number of nodes on which the network test works at once, at most 48."""
+    """Suite: How many nodes are tested at once. The maximum is 48."""
     network_full_mesh: int = 20
-    """Suite: Up to this many nodes, the network test tries every pair instead of a sample."""
+    """Suite: In a cluster of up to this many nodes, every pair of nodes is tested. In a larger
+    cluster, only some pairs are tested.
+    """
 
     drain: float = 300.0
-    """Suite: The timeout for `kubectl drain` and for all evicted pods to go.
-
-    A timeout is a FAIL.
+    """Suite: How long `kubectl drain` and the termination of the evicted pods may take. A timeout
+    is a FAIL.
     """
     replicas_back: float = 300.0
     """Suite: How long workloads may take after a drain to have all their replicas ready again."""
     undo_drain: float = 900.0
-    """Suite: The delay after which the undo of W-1 uncordons the node, unless it was disarmed.
-
-    It must exceed `drain` plus `replicas_back`.
+    """Suite: If drill W-1 has not uncordoned the node after this time, a timer uncordons it. The
+    value must exceed `drain` plus `replicas_back`.
     """
     reboot: float = 600.0
     """Runbook W-2: How long a rebooted node may take to become Ready again."""
     reboot_residue: float = 300.0
-    """Runbook W-2: How long anything may remain NotReady after a reboot (about 5 minutes)."""
+    """Runbook W-2: How long gates wait for pods and nodes to recover after a reboot or restart."""
     ready_holds: float = 60.0
-    """Suite: How long a recovered node or a restarted unit must stay up."""
+    """Suite: How long a recovered node must stay Ready, and a restarted service must keep running.
+    """
 
     encryption_settles: float = 60.0
-    """Suite: How long a starting server may take to report encryption with matching hashes."""
+    """Suite: How long a starting server may take to report that Secrets are encrypted and that all
+    servers' hashes match.
+    """
     ceph_port: float = 3.0
     """Runbook F1: The timeout for connecting to a Ceph monitor (`nc -w 3`)."""
     pvc_bound: float = 60.0
-    """Runbook F2: How long a claim may take to be Bound.
+    """Runbook F2: How long a PersistentVolumeClaim may take to become Bound.
 
     The runbook's item (e) has the same limit.
     """
     pod_ready: float = 120.0
     """Suite: How long a test pod with a mounted volume may take to become Ready."""
     argocd_sync: float = 120.0
-    """Runbook G: The timeout of `argocd app wait root --timeout 120`."""
+    """Runbook G: How long Argo CD's root Application may take to sync.
+
+    The runbook runs `argocd app wait root --timeout 120`.
+    """
     argocd_self_heal: float = 360.0
-    """Suite: How long Argo CD may take to revert drift. It reconciles every 180 s."""
+    """Suite: How long Argo CD may take to revert a manual change.
+
+    Argo CD reconciles every 180 s.
+    """
 
     def __post_init__(self) -> None:
         for field in fields(self):

@@ -57,8 +57,7 @@ GATES: tuple[Gate, ...] = (
         short_title="snapshot and copy are intact and identical",
         phase=Phase.F6,
         title=(
-            "the snapshot and its database are intact, the token opens it, and both hosts "
-            "independently compute the same SHA-256 of it"
+            "the snapshot is intact, the saved token decrypts it, and its copy has the same SHA-256"
         ),
         section=f"{_SECTION}, P3",
         stop=_STOP_PRECONDITIONS,
@@ -106,8 +105,10 @@ GATES: tuple[Gate, ...] = (
         impact="takes the API down and resets etcd",
         needs_authorization=True,
         depends_on=("P1", "P2", "P3", "P4", "F6-2"),
-        deviation="the peers' databases are moved aside before the reset, and removed only once "
-        "F6-2R has passed",
+        deviation=(
+            "the other servers' etcd databases are moved aside before the cluster reset, and are "
+            "removed only once F6-2R has passed"
+        ),
         one_time=True,
     ),
     Gate(

@@ -27,8 +27,8 @@ POD_GATES: tuple[Gate, ...] = (
         stop=_STOP_DNS,
         creates=True,
         deviation=(
-            f"{_SANDBOX_DEVIATION}; the verdict depends on the answers, because nslookup exits 1 "
-            "despite a valid answer if another record type is not found"
+            f"{_SANDBOX_DEVIATION}; the gate judges the DNS answers, not the exit status, because "
+            "nslookup exits 1 if any one record type is not found"
         ),
     ),
     Gate(
@@ -43,8 +43,8 @@ POD_GATES: tuple[Gate, ...] = (
         creates=True,
         deviation=(
             f"{_SANDBOX_DEVIATION}; busybox 1.29 and later ignores the search list for a name "
-            "with a dot, so `nslookup kubernetes.default` fails on a healthy cluster: the FQDN "
-            "is checked, and the short name is only recorded"
+            "with a dot, so `nslookup kubernetes.default` fails on a healthy cluster; the gate "
+            "checks the FQDN, and only records the result for the short name"
         ),
     ),
     Gate(
@@ -64,7 +64,7 @@ POD_GATES: tuple[Gate, ...] = (
         id="D2.netpol",
         short_title="a default-deny NetworkPolicy drops traffic",
         phase=Phase.D2,
-        title="a default-deny policy drops a probe that got through before",
+        title="a default-deny NetworkPolicy blocks a request that succeeded without the policy",
         section=f"{_PODS_SECTION}, NetworkPolicy sample",
         stop="NetworkPolicy probe NOT dropped",
         creates=True,
@@ -177,7 +177,7 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
     Gate(
         id="D2.labels",
         phase=Phase.D2,
-        title="only the workers carry the label, with its exact value",
+        title="only the workers carry the worker label, with its exact value",
         section=_SECTION,
         stop="a platform worker without the exact label, or the label on another node",
         reads="from the Kubernetes API: the labels of all nodes",

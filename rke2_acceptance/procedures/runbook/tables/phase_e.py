@@ -35,9 +35,9 @@ GATES: tuple[Gate, ...] = (
         depends_on=_BASTION_GATES,
         attestable=True,
         deviation=(
-            "once Cilium is installed, the earlier state can no longer be measured, so an "
-            "earlier PASS counts, as does F6-2R, which verified before its outage that there "
-            "was no CNI"
+            "the state before Cilium cannot be measured once Cilium is installed; the gate then "
+            "accepts its own earlier PASS, or a PASS of F6-2R, which also verifies that no CNI is "
+            "installed"
         ),
         requires=frozenset({Part.CILIUM}),
     ),
@@ -64,7 +64,10 @@ GATES: tuple[Gate, ...] = (
         id="E.3",
         short_title="one Cilium agent serves each control plane",
         phase=Phase.E,
-        title="exactly one Cilium agent is Running and Ready on each control plane, and serves it",
+        title=(
+            "each control plane has exactly one Running and Ready Cilium agent, and no "
+            "agent-not-ready taint"
+        ),
         section=_SECTION,
         stop=_STOP_E,
         reads="from the Kubernetes API: the pods of the Cilium agent and the taints of all nodes,"
@@ -117,7 +120,10 @@ GATES: tuple[Gate, ...] = (
         id="E.7",
         short_title="Cilium is installed as designed",
         phase=Phase.E,
-        title="Cilium is installed as designed: pinned chart, VXLAN, kube-proxy kept, Hubble, pool",
+        title=(
+            "Cilium has the pinned chart, VXLAN, Hubble and the designed address pool, and does "
+            "not replace kube-proxy"
+        ),
         section="Phase E",
         stop=_STOP_E,
         queries=("cilium_release.installation", "rollouts.cilium"),

@@ -12,13 +12,16 @@ F0_GATES: tuple[Gate, ...] = (
         id="F0.plan",
         short_title="the tofu plan adds one NIC to the gateway, nothing else",
         phase=Phase.F,
-        title="the saved plan gives the gateway exactly one more NIC, and changes nothing else",
+        title=(
+            "the saved OpenTofu plan gives the gateway exactly one more NIC, and changes nothing "
+            "else"
+        ),
         section=_F0_SECTION,
         stop=_STOP_F0,
         queries=("tofu.saved_plan", "checkouts.tofu_plan_checkout"),
         deviation=(
-            "adding a NIC to an existing VM is an in-place update, which the plan's summary "
-            "counts as `0 to add, 1 to change`, so the plan is saved (-out) and checked as JSON"
+            "the plan's summary counts a new NIC on an existing VM as `0 to add, 1 to change`; "
+            "the gate therefore checks the saved plan (-out) as JSON"
         ),
         requires=frozenset({Part.PROXMOX}),
     ),
@@ -177,9 +180,10 @@ F1_GATES: tuple[Gate, ...] = (
         queries=("ceph_routing.config", "routes.on_nodes", "routes.interfaces", "hops.to_monitors"),
         depends_on=("F0.apply",),
         deviation=(
-            f"{_ALL_NODES_DEVIATION}; hop 1 must be the next hop of the node's route and an "
-            "address of the gateway, because the runbook names 10.72.0.1 here and 10.72.0.2 "
-            "elsewhere; three probes are sent at a time, since a monitor may rate-limit its "
+            f"{_ALL_NODES_DEVIATION}; the runbook gives both 10.72.0.1 and 10.72.0.2 as the "
+            "gateway's address; the gate accepts any address of the gateway as the first hop, if "
+            "the node's route points to that address; "
+            "three probes are sent at a time, since a monitor may rate-limit its "
             "replies; tracepath is used where traceroute gives no usable result"
         ),
     ),
@@ -243,7 +247,10 @@ F2_GATES: tuple[Gate, ...] = (
         id="F2.pre",
         short_title="CSI settings are filled in, the user is not admin",
         phase=Phase.F,
-        title="no placeholder is left, the Ceph user is not admin, clusterID and pool are attested",
+        title=(
+            "the CSI settings have no placeholder left, the Ceph user is not admin, and a person "
+            "has confirmed the clusterID and the pool"
+        ),
         section=f"{_F2_SECTION}, human prerequisites",
         stop="the playbook fails early on placeholders or a missing Secret, by design; never edit "
         "tracked files at apply time",
@@ -260,17 +267,17 @@ F2_GATES: tuple[Gate, ...] = (
         depends_on=("F2.enc-i",),
         has_cleanup_stop=True,
         deviation=(
-            "only the value's first bytes and its length leave the control plane; "
+            "only the length and the first bytes of the value in etcd leave the control plane; "
             "server-client.crt is used, because the etcd container has neither client.crt nor "
-            "`env`; an attestation covers only the key rotation after a CLEANUP STOP, never the "
-            "encryption"
+            "`env`; after a CLEANUP STOP, you can attest that you rotated the Ceph key, but never "
+            "that the Secret is encrypted"
         ),
     ),
     Gate(
         id="F2.pods",
         short_title="CSI provisioner and node plugins run",
         phase=Phase.F,
-        title="the CSI provisioner runs, and one CSI node plugin on every worker",
+        title="the CSI provisioner runs, and every worker runs one CSI node plugin",
         section=f"{_F2_SECTION}, install",
         stop=_STOP_PVC_PENDING,
         queries=("rollouts.csi",),

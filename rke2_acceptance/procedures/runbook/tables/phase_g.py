@@ -61,11 +61,11 @@ GATES: tuple[Gate, ...] = (
         "token on GitHub; make no new one until the fault is found, fixed and measured again",
         has_cleanup_stop=True,
         deviation=(
-            "only the value's first bytes and its length leave the control plane; "
+            "only the length and the first bytes of the value in etcd leave the control plane; "
             "server-client.crt is used, because the etcd container has neither client.crt nor "
             "`env`; the Secret with the initial admin password is also checked while it exists; "
-            "an attestation covers only the token's revocation after a CLEANUP STOP, never the "
-            "encryption"
+            "after a CLEANUP STOP, you can attest that you revoked the token, but never that the "
+            "Secret is encrypted"
         ),
     ),
     Gate(
@@ -85,7 +85,7 @@ GATES: tuple[Gate, ...] = (
         id="G.6",
         short_title="the root Application is Synced and Healthy",
         phase=Phase.G,
-        title="the root Application is Synced and Healthy, and is the one that was reviewed",
+        title="the root Application is Synced and Healthy, and has the reviewed settings",
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="root app not Synced+Healthy after `argocd app wait`: look at its conditions",
         queries=("argocd.application",),
@@ -122,15 +122,18 @@ GATES: tuple[Gate, ...] = (
         deferrable=True,
         depends_on=("G.4", "G.6", "G.7"),
         deviation=(
-            "a partial self-heal writes no history entry, so the gate checks the object itself "
-            "and the newer automated operation that names it"
+            "Argo CD writes no history entry when it heals only some objects; the gate therefore "
+            "checks the changed object, and looks for a newer automated sync of that object"
         ),
     ),
     Gate(
         id="G.10",
         short_title="Argo CD's manifest is the pinned one",
         phase=Phase.G,
-        title="the pinned manifest is the recorded one and splits into 1 and 58 documents",
+        title=(
+            "Argo CD's manifest has the recorded SHA-256, and splits into one large CRD and 58 "
+            "other documents"
+        ),
         section=f"{_SECTION}, install, steps 1-6",
         stop="another manifest than the reviewed one: apply nothing from this checkout",
         queries=("argocd_manifest.pinned", "checkouts.bastion_checkout"),

@@ -1,4 +1,7 @@
-"""Builds the real programs into the cache from the Go modules pinned in `machines/go/`."""
+"""Builds the real programs into the cache from the Go modules pinned in `machines/go/`.
+
+etcd and CoreDNS are compiled because Debian 12 and conda-forge have no recent packages of them.
+"""
 
 from __future__ import annotations
 

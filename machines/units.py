@@ -1,4 +1,8 @@
-"""The topmost layer, with RKE2's systemd units: the lab's own, or those of a directory."""
+"""The topmost layer, with RKE2's systemd units: the lab's own, or those of a directory.
+
+Each machine has its own namespaces for processes and cgroups, so a `kill` in a unit reaches only
+that machine.
+"""
 
 from __future__ import annotations
 

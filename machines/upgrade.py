@@ -1,4 +1,7 @@
-"""The `upgrade` stage: the manual's playbook upgrades the lab, and a fault stops it halfway."""
+"""The `upgrade` stage: the manual's playbook upgrades the lab, and a fault stops it halfway.
+
+The stand-in pulls no image, upgrades no chart and does not replace `kubectl`.
+"""
 
 from __future__ import annotations
 

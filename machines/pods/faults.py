@@ -95,7 +95,10 @@ def _add_api_server_flag() -> None:
 
 
 def _damage_database() -> None:
-    """Set etcd's database aside, and restart etcd on a copy whose data pages are zeroed."""
+    """Set etcd's database aside, and restart etcd on a copy whose data pages are zeroed.
+
+    Unlike RKE2, the stand-in does not open the database, so only etcd's log shows the damage.
+    """
     database = _SERVER.root / _DATABASE
     _send_signal(_SERVER, "etcd", "STOP")
     intact = database.rename(_SERVER.root / _INTACT_DATABASE)

@@ -1,5 +1,7 @@
 """Completion for bash and zsh. The shell asks the command, which answers from its help's data.
 
+The shell asks at each Tab, so an installed completion script never becomes outdated.
+
 PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 """
 

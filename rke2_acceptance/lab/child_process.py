@@ -1,5 +1,6 @@
 """Runs the lab as a child process of pytest.
 
+Inside pytest's process, the lab would delay the suite's deadlines and receive the same Ctrl-C.
 The lab exits when its stdin closes, so it is not left behind if pytest is killed.
 """
 

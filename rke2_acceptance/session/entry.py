@@ -1,7 +1,8 @@
 """The pytest entry point. Every pytest run in the environment loads it, so it imports little.
 
 It registers the options, loads the session plugin if a cluster may be targeted, and prevents
-testinfra's `host` from defaulting to the workstation.
+testinfra's `host` from defaulting to the workstation. A conftest could not register the options,
+because pytest parses them before it loads one.
 """
 
 from __future__ import annotations

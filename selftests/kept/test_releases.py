@@ -22,6 +22,7 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 
 RELEASES_WITH_TESTS = ("0.1", "0.2")
+# 0.3.dev is the first development version with the module `api`, scheduled health runs and rolls.
 RELEASES = (*RELEASES_WITH_TESTS, "0.3.dev")
 OPERATOR = ("--authorize=Ana", "--operator=Ana")
 GREEN = {"PASS", "ATTESTED", "DEFERRED"}

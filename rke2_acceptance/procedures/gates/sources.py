@@ -1,6 +1,7 @@
 """Reads the declarations of phases and gates from Python files, without running them.
 
 So every run knows the whole runbook, whichever files pytest collects, and `explain` runs no code.
+Options such as `--gate` can also be validated before pytest collects anything.
 """
 
 from __future__ import annotations

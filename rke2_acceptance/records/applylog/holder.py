@@ -3,6 +3,9 @@
 After a run of gates, the admin host gets an anchor that also names the cluster's identity and the
 operator. Whoever stored the last of them holds the log. These anchors have a file of their own,
 because health runs and rolls may use any number of logs.
+
+Two hash chains cannot be merged, so a run with another log gets a warning, and that log never
+becomes the holder. The run is not refused, because a lost laptop must not stop the work.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Refuses an `assert` of a testinfra object or method, which is true whatever the host says."""
+"""Refuses an `assert` of a testinfra object or method, which is true whatever the host says.
+
+`if result:` and `assert result and result.rc == 0` are sound, and must keep working. The truth
+value therefore looks at the statement that asks for it.
+"""
 
 from __future__ import annotations
 

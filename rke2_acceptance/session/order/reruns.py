@@ -58,6 +58,8 @@ def _would_repeat_everything(config: pytest.Config, items: list[pytest.Item]) ->
     """Return whether `--lf` has found no failure, and so would run all selected gates or drills.
 
     That would log failures for phases that are not applied yet, and repeat authorized drills.
+    The run exits 5 instead. Status 0 would permit the next step, although pytest's cache knows
+    neither the blocked gates nor the cluster on which a test has failed.
     """
     if not config.getoption("lf", None) or ROLL_REQUEST in config.stash:
         return False

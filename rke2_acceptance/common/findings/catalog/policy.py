@@ -1,4 +1,7 @@
-"""The words with which the catalogue says how a roll treats each finding code."""
+"""The words with which the catalogue says how a roll treats each finding code.
+
+Each code declares its own policy, because a new code could be forgotten in a separate list.
+"""
 
 from enum import StrEnum
 

@@ -24,13 +24,12 @@ _PAGE_HEADER = """\
 # Findings
 
 A finding has a code, such as `H11.memory`, which its card shows. This page says what each code
-means and how to repair the problem. `rke2-acceptance explain H11.memory` prints the same.
+means and how to repair the problem. `rke2-acceptance explain H11.memory` explains one code.
 
 - A finding that is marked **warning** does not fail its check. The mark **UNKNOWN** means that the
   check could not decide.
-- A finding without a *limit* is reported whenever the suite observes the problem.
-- The limits on this page are the defaults. To change one, take the key in parentheses, and set it
-  in the inventory's [`limits`](limits.md).
+- The thresholds on this page are the defaults. To change one, set the key in parentheses in the
+  inventory's [`limits`](limits.md).
 
 The findings of the [health checks](#the-health-checks) come first. Those of
 [preflight](#preflight), [the host rules](#host-rules), [the network test](#the-network-test) and
@@ -48,8 +47,8 @@ default route is only a warning if `node-ip` is set. If the suite cannot read wh
 reports the rule as not checked, which does not stop a roll.
 
 Swap, forwarding that is currently off, and kernel modules that are merely not loaded are not
-reported, because RKE2 copes with them. Neither is fapolicyd, for which RKE2's installer adds the
-exceptions.
+reported, because RKE2 copes with them. fapolicyd is not reported either, because RKE2's installer
+adds exceptions for RKE2.
 """
 HOST_RULE_HEADINGS = {
     (Level.FAIL, Level.FAIL): "Rules that fail on new hosts and on running nodes",
@@ -67,9 +66,29 @@ _MARKS = {
     "There is no threshold: the result is UNKNOWN.": " (**UNKNOWN**)",
 }
 """The limits that the page's introduction explains, and the marks that stand for them."""
-_MAX_REPEATED_WORDS = 12
+_MAX_REPEATED_WORDS = 13
 """A longer text is printed only once. For a shorter one, a reference would save nothing."""
-_DURATIONS = {"900 s": "15 minutes", "3600 s": "one hour", "86400 s": "24 hours"}
+_LARGER_UNITS = {
+    "900 s": "15 minutes",
+    "3600 s": "one hour",
+    "43200 s": "12 hours",
+    "86400 s": "24 hours",
+    "100000000 bytes": "100 MB",
+}
+_PROSE_FORMS = {
+    r"^It fails, but only warns about": "This is a warning instead of a failure for",
+    r"^It fails, but only warns": "This is a warning instead of a failure",
+    r"^It (warns|fails) after (\d+ minutes)\.": r"The check \1 once this has lasted \2.",
+    r"^It (warns|fails|only warns|is UNKNOWN)": r"The check \1",
+    r", it (warns|only warns)": r", the check \1",
+    r"\. It then also fails": ". The check then also fails",
+    r"^Exactly one server must hold it": "Exactly one server must hold the address",
+}
+"""Replacements that give a limit an explicit subject, applied in this order.
+
+`explain` prints a limit in a labelled row. On the page, the limit follows the finding's meaning,
+where "it" would seem to refer to the pod or the certificate of the previous sentence.
+"""
 
 
 def render() -> str:
@@ -113,14 +132,25 @@ def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str
     yield f"## {title}\n"
     for code in codes:
         entry = load_catalog()[code]
-        texts = {} if entry.limit in _MARKS else {"Limit": _format_limit(entry)}
-        texts["Repair"] = entry.repair
-        for label, text in texts.items():
-            first_code = first_codes.setdefault(text, code)
-            if first_code != code and len(text.split()) > _MAX_REPEATED_WORDS:
-                texts[label] = f"The same as for `{first_code}`."
-        items = "".join(f"- {label}: {text}\n" for label, text in texts.items())
-        yield f"**`{code}`**{_MARKS.get(entry.limit, '')}: {entry.meaning}\n\n{items}"
+        description = entry.meaning
+        if entry.limit not in _MARKS:
+            limit = _format_limit(entry)
+            if earlier_code := _find_earlier_code(limit, code, first_codes):
+                limit = f"The limits of `{earlier_code}` apply."
+            description += f" {limit}"
+        repair = entry.repair
+        if earlier_code := _find_earlier_code(repair, code, first_codes):
+            repair = f"The same as for `{earlier_code}`."
+        mark = _MARKS.get(entry.limit, "")
+        yield f"**`{code}`**{mark}: {description}\n\n- Repair: {repair}\n"
+
+
+def _find_earlier_code(text: str, code: str, first_codes: dict[str, str]) -> str | None:
+    """Record a code's text, and return the earlier code to refer to instead of repeating it."""
+    first_code = first_codes.setdefault(text, code)
+    if first_code != code and len(text.split()) > _MAX_REPEATED_WORDS:
+        return first_code
+    return None
 
 
 def _render_host_rules() -> Iterator[str]:
@@ -135,10 +165,12 @@ def _render_host_rules() -> Iterator[str]:
 
 
 def _format_limit(entry: CatalogEntry) -> str:
-    """Return the default limit, with long durations in larger units, followed by its keys."""
+    """Return the default limit as prose, in readable units, followed by its keys."""
     text = entry.format_limit(Limits())
-    for seconds, duration in _DURATIONS.items():
-        text = re.sub(rf"\b{seconds}\b", duration, text)
+    for value, converted in _LARGER_UNITS.items():
+        text = re.sub(rf"\b{value}\b", converted, text)
+    for pattern, replacement in _PROSE_FORMS.items():
+        text = re.sub(pattern, replacement, text)
     keys = ", ".join(f"`{name}`" for name in entry.limit_names)
     return f"{text} ({keys})" if keys else text
 

@@ -1,12 +1,10 @@
 """Generates docs/gates.md from the gates of the runbook and of rolls; run it with `make docs`."""
 
-from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-from docs.scripts.markdown import format_sentence, format_table
+from docs.scripts.markdown import format_table
 from rke2_acceptance.procedures.gates import (
-    GATES,
     Gate,
     GateScope,
     Phase,
@@ -76,8 +74,6 @@ runbook's words. `cp01` is the first server, and the *VIP* is the API's virtual 
 _PHASE_NOTES = {
     Phase.F6: """\
 `-m destructive` selects this phase too. Gates P1 to P4 must pass in the same run as the drills.
-Before a drill stops a server, it repeats P1 and P3 if their results are older than the
-[limits](limits.md) `p1_max_age` and `p3_max_age`.
 """
 }
 _ROLL_HEADER = """\
@@ -101,7 +97,6 @@ could not store its result on the cluster.
 """
 _STEP_NOTES = {
     "before": """\
-- `before.removed-apis` sees only the requests that each API server has received since it started.
 - `before.budgets`, `before.room` and `next.budgets` apply only to nodes that will be drained,
   either because you passed `--drain` or because their Plan drains them.
 - If a node is down, accept `before.disk` for that node by its name, as in
@@ -120,18 +115,13 @@ compares both the manifest and the image of each pod.
 - If a label has moved to another node, `after.labels` warns instead of failing.
 """,
 }
-_DEVIATIONS_HEADER = """\
+_DEVIATIONS = """\
 ## Where a gate differs from the runbook
 
-Some of the runbook's commands do not work as written, or prove too little. These are the main
-differences. `rke2-acceptance explain GATE` prints the differences of any gate.
+Some of the runbook's commands do not work as written, or prove too little. For example, its
+anonymous `curl -k …/readyz` gets HTTP 401 and still exits 0, so gate B.1 uses a client certificate.
+`rke2-acceptance explain GATE` and the report say how each gate differs, and why.
 """
-# The deviations of the other gates are details of how they collect their evidence.
-_GATES_WITH_MAIN_DEVIATIONS = frozenset(
-    {"B.1", "B.5", "C.1", "C.2", "C.6", "P1", "F6-1", "F6-2", "F6-3", "F6-1R", "F6-2R"}
-    | {"E.1", "E.2", "D2.status", "D2.ciliumnodes", "D2.dns-utils", "W-1"}
-    | {"F0.plan", "F1.trace", "F2.enc-ii", "G.4", "G.5", "G.9"}
-)
 
 
 def render() -> str:
@@ -142,7 +132,7 @@ def render() -> str:
     blocks.append(_ROLL_HEADER)
     for step in load_procedure().steps:
         blocks += _render_step(step)
-    blocks += [_DEVIATIONS_HEADER, _format_deviations()]
+    blocks.append(_DEVIATIONS)
     return "\n".join(blocks)
 
 
@@ -155,9 +145,7 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         sentences.append(f"This phase is BLOCKED until you have passed {gate_ids}.")
     if parts := select_procedure().step_requirements.get(phase):
         names = " and ".join(f"`{part}`" for part in sorted(parts))
-        sentences.append(
-            f"The phase runs only if the inventory's [parts](inventory.md#parts) include {names}."
-        )
+        sentences.append(f"The inventory's parts must include {names}.")
     yield " ".join(sentences) + "\n"
     if phase in _PHASE_NOTES:
         yield _PHASE_NOTES[phase]
@@ -215,25 +203,6 @@ def _format_gate_ids(ids: Sequence[str]) -> str:
         if list(ids) == [gate.id for gate in list_phase_gates(phase)]:
             return f"all of phase {phase.value}"
     return ", ".join(ids)
-
-
-def _format_deviations() -> str:
-    """Return a list that has each statement of the main deviations once, under all its gates.
-
-    Semicolons separate the statements of a gate's `deviation`.
-    """
-    gates_by_statement = defaultdict(list)
-    for gate in GATES:
-        if gate.deviation and gate.id in _GATES_WITH_MAIN_DEVIATIONS:
-            for statement in gate.deviation.split("; "):
-                gates_by_statement[statement].append(gate.id)
-    sentences_by_gates = defaultdict(list)
-    for statement, gate_ids in gates_by_statement.items():
-        sentences_by_gates[_format_gate_ids(gate_ids)].append(format_sentence(statement))
-    return "".join(
-        f"- **{gate_ids}:** {' '.join(sentences)}\n"
-        for gate_ids, sentences in sentences_by_gates.items()
-    )
 
 
 if __name__ == "__main__":

@@ -84,7 +84,6 @@ class SshHost:
             BACKGROUND.call(task.cancel)
         if self.server is not None:
             BACKGROUND.call(self.server.close)
-            BACKGROUND.run(self.server.wait_closed())
 
     def drop_connections(self):
         """Abort every connection without a disconnect message."""

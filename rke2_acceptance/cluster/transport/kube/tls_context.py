@@ -21,7 +21,8 @@ def create_tls_context(
     It presents the client certificate if there is one. All three arguments are PEM.
 
     Raises:
-        ssl.SSLError: The key is not that of the certificate.
+        OSError: The key is not that of the certificate. This is not always an `ssl.SSLError`,
+            because Python reports the failed seek instead if OpenSSL has read from a pipe.
         ValueError: An argument is not valid PEM.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -55,7 +56,7 @@ def _open_in_memory(text: str) -> Iterator[str]:
             if Path(path).exists():
                 yield path
                 return
-    # macOS has no files in memory, but it can open a pipe by its path.
+    # Python on macOS and conda's Python have no memfd_create, but a pipe also has a path.
     read_end, write_end = os.pipe()
 
     def write() -> None:

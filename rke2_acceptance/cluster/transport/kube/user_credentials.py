@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ssl
 import threading
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
@@ -15,6 +14,7 @@ from rke2_acceptance.cluster.transport.kube.kubeconfig_fields import KubeconfigE
 from rke2_acceptance.cluster.transport.kube.tls_context import create_tls_context
 
 if TYPE_CHECKING:
+    import ssl
     import subprocess
     from collections.abc import Callable
 
@@ -166,7 +166,7 @@ class UserCredentials:
                 context = create_tls_context(
                     self.authority, output.certificate, output.key, verify=self.verify
                 )
-            except (ssl.SSLError, ValueError):
+            except (OSError, ValueError):
                 raise PluginError("printed a certificate and a key that do not match") from None
         authorization = output.token and f"Bearer {output.token}"
         self._current = Credential(context, authorization, output.certificate)

@@ -24,7 +24,8 @@ _PAGE_HEADER = """\
 
 This page lists the [gates of the runbook](#gates-of-the-runbook), with which you bring up a
 cluster, and the [gates of a roll](#gates-of-a-roll), which is an upgrade or a maintenance.
-To learn what a gate checks and what to do if it fails, run `rke2-acceptance explain GATE`.
+To learn what a gate checks and what to do if it fails, run `rke2-acceptance explain C.3`
+with the id of that gate.
 
 ## Gates that are left out
 
@@ -120,7 +121,7 @@ _DEVIATIONS = """\
 
 Some of the runbook's commands do not work as written, or prove too little. For example, its
 anonymous `curl -k …/readyz` gets HTTP 401 and still exits 0, so gate B.1 uses a client certificate.
-`rke2-acceptance explain GATE` and the report say how each gate differs, and why.
+The subcommand `explain` and the report say how each gate differs, and why.
 """
 
 

@@ -15,7 +15,7 @@ from importlib.machinery import ModuleSpec
 from importlib.util import find_spec
 from operator import attrgetter
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from rke2_acceptance.compat import release_0_1
 from rke2_acceptance.compat.tables.modules import MODULES
@@ -23,7 +23,8 @@ from rke2_acceptance.compat.tables.names import NAMES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
-    from types import ModuleType
+    from importlib.abc import InspectLoader
+    from types import CodeType, ModuleType
 
 _PACKAGE: Final = "rke2_acceptance"
 _TABLES_BY_OLD_PACKAGE: Final = {
@@ -39,23 +40,29 @@ def resolve(reference: str) -> Any:
 
 def find_alias(name: str, new_name: str) -> ModuleSpec | None:
     """Return an import spec under which `name` is the module `new_name`, if that module exists."""
-    if not find_spec(new_name):
+    spec = find_spec(new_name)
+    if spec is None:
         return None
-    return ModuleSpec(name, _AliasLoader(new_name))  # type: ignore[arg-type]
+    return ModuleSpec(name, _AliasLoader(spec), origin=spec.origin)  # type: ignore[arg-type]
 
 
 class _AliasLoader:
     """Registers a module under a second name, so that both names give the same object."""
 
-    def __init__(self, new_name: str) -> None:
-        self._new_name = new_name
+    def __init__(self, new_spec: ModuleSpec) -> None:
+        self._new_spec = new_spec
 
     def create_module(self, _spec: ModuleSpec) -> None:
         """Let Python create a placeholder in the default way."""
 
     def exec_module(self, module: ModuleType) -> None:
         """Replace the placeholder. An import returns whatever `sys.modules` has afterwards."""
-        sys.modules[module.__name__] = import_module(self._new_name)
+        sys.modules[module.__name__] = import_module(self._new_spec.name)
+
+    def get_code(self, _name: str) -> CodeType | None:
+        """Return the module's code, so that `python -m` can run it by its old name."""
+        loader = cast("InspectLoader", self._new_spec.loader)
+        return loader.get_code(self._new_spec.name)
 
 
 def find_moved_module(name: str, directory: ModuleSpec | None) -> ModuleSpec | None:

@@ -158,6 +158,15 @@ def test_every_module_of_a_moved_package_is_the_same_object_under_its_old_path()
     assert "rke2_acceptance.compat.aliases" in list_loaded_modules(code)
 
 
+def test_a_moved_module_runs_as_a_script_under_its_old_path():
+    code = (
+        "import runpy\n"
+        "names = runpy.run_module('rke2_acceptance.workstation.installation')\n"
+        "assert names['PACKAGE_DIR'].name == 'rke2_acceptance'\n"
+    )
+    assert "rke2_acceptance.compat.aliases" in list_loaded_modules(code)
+
+
 def test_a_moved_package_has_no_other_modules():
     with pytest.raises(ModuleNotFoundError, match=r"'rke2_acceptance\.health\.nonesuch'"):
         import_module("rke2_acceptance.health.nonesuch")

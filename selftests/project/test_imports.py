@@ -119,6 +119,17 @@ def test_a_layer_imports_only_the_layers_below_it():
     assert not upward_imports
 
 
+def test_no_module_is_imported_by_an_old_path():
+    # Such an import works at run time, but the tests of the layers would not see it.
+    old_imports = [
+        f"{module} imports {imported}"
+        for module, path in modules().items()
+        for imported in imports(path)
+        if imported.startswith("rke2_acceptance.") and imported not in modules()
+    ]
+    assert not old_imports
+
+
 def test_every_module_belongs_to_a_part():
     unassigned = {name.removeprefix("rke2_acceptance.") for name in modules() if not part_of(name)}
     assert unassigned <= {"rke2_acceptance", *LAYERS}, "add the module to BELOW"

@@ -1,4 +1,4 @@
-"""Each Kubernetes kind has one model, and all models are in `queries/kube/`.
+"""Each Kubernetes kind has one model, and all models are in `cluster/queries/kube/`.
 
 A model is recognized by its structure, whatever its name. Other packages may add methods to a
 model in a subclass, and may copy values into a plain dataclass, which parses nothing.

@@ -7,6 +7,7 @@ because pytest parses them before it loads one.
 
 from __future__ import annotations
 
+import gc
 import importlib.util
 import os
 import sys
@@ -60,6 +61,8 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     """Prepare the helpers of a conftest.py that pytest imports before the inventory is read."""
     option = early_config.known_args_namespace
     if option.lab or option.inventory:
+        # The imports that follow leave no garbage. The threshold is lowered after the collection.
+        gc.set_threshold(200_000)
         arguments = option.file_or_dir or ["."]
         paths = [Path(argument.partition("::")[0]).absolute() for argument in arguments]
         directories = {parent for path in paths for parent in (path, *path.parents)} - {SUITE_DIR}

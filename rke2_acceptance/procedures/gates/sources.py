@@ -150,7 +150,7 @@ def _walk_statements(scope: ast.AST) -> Iterator[ast.AST]:
     """Yield the statements of a module or a class in order, including those in nested blocks."""
     for child in ast.iter_child_nodes(scope):
         yield child
-        if not isinstance(child, ast.expr | ast.ClassDef | _Function):
+        if not isinstance(child, ast.expr | ast.ImportFrom | ast.ClassDef | _Function):
             yield from _walk_statements(child)
 
 

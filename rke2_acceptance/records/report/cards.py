@@ -44,7 +44,7 @@ _LEADING_LABELS: Final = ("as of", "suspect", "fix", "logged", "examined")
 _CAUSE_LABELS: Final = ("suspect", "observed", "fix", "logged", "examined", "explains", "effects")
 _MAX_NAMED_GATES: Final = 2
 _SEAL_DIR: Final = "/var/lib/rancher/rke2-acceptance/seal"
-"""The directory of `components.restore.seal`, which this layer may not import."""
+"""The directory of `components.restore_drill.seal`, which this layer may not import."""
 
 
 class CardStatus(StrEnum):

@@ -9,9 +9,9 @@ from selftests.project.tree import ROOT
 
 
 def test_each_limit_has_a_source_and_a_positive_default():
-    source = r'(\w+): .*\n    """(?:Suite:|Runbook|Handbook)'
+    source = r'(?m)^    (\w+): .*\n    """(?:Suite:|Runbook|Handbook)'
     health_source = "".join(map(inspect.getsource, Limits.__bases__))
-    described = re.findall(r'(\w+): .*\n    """', health_source)
+    described = re.findall(r'(?m)^    (\w+): .*\n    """', health_source)
     described += re.findall(source, inspect.getsource(Limits))
     assert sorted(described) == sorted(Limits.list_keys())
     assert all(0 < getattr(Limits(), name) < math.inf for name in Limits.list_keys())

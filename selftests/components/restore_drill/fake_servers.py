@@ -1,6 +1,6 @@
 """Three fake servers on which the restore drill runs in milliseconds.
 
-The drill, its context, its locks and the checks of `components/restore/` are real. The commands
+The drill, its context, its locks and its checks are real. The commands
 that change a host are recorded in `changes`, and each query is answered with a healthy value unless
 a test overrides it. A query that another component judges is answered with that check's findings.
 """

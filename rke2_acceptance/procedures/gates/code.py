@@ -81,8 +81,8 @@ def _can_fail(statements: Iterable[ast.stmt]) -> bool:
     return False
 
 
-def find_container_assertion(definition: ast.AST) -> ast.Assert | None:
-    """Return the first `assert` of a tuple, list or generator, which its contents cannot fail."""
+def find_always_true_assertion(definition: ast.AST) -> ast.Assert | None:
+    """Return the first `assert` of a container or a constant, which no condition can fail."""
     for node in ast.walk(definition):
         match node:
             case ast.Assert(test=ast.GeneratorExp()):
@@ -90,7 +90,21 @@ def find_container_assertion(definition: ast.AST) -> ast.Assert | None:
             case ast.Assert(test=ast.Tuple(elements) | ast.List(elements)):
                 if not all(isinstance(element, ast.Starred) for element in elements):
                     return node
+            case ast.Assert(test=ast.ListComp(element, loops)):
+                if _is_condition(element) and not any(loop.ifs for loop in loops):
+                    return node
+            case ast.Assert(ast.Constant(value) | ast.BoolOp(ast.Or(), [*_, ast.Constant(value)])):
+                # Nobody writes `assert True` by mistake.
+                if value and value is not True:
+                    return node
     return None
+
+
+def _is_condition(node: ast.expr) -> bool:
+    """Return whether an expression is a comparison, or an attribute that is true or false."""
+    if isinstance(node, ast.Attribute):
+        return node.attr in {"exists", "succeeded", "failed"} or node.attr.startswith("is_")
+    return isinstance(node, ast.Compare)
 
 
 def has_assertion(definition: ast.AST) -> bool:

@@ -10,6 +10,7 @@ import ast
 import inspect
 import linecache
 import sys
+from contextlib import suppress
 from functools import lru_cache, partial, update_wrapper
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -83,6 +84,11 @@ def _get_truth_value(value: object) -> bool:
         hint = Fix(f"call it, as in `.{value.func.__name__}(…)`")
         raise InconclusiveError(Finding(observed, hint=hint))
     attribute = next((name for name in _ATTRIBUTES if hasattr(type(value), name)), None)
+    # A fixture or a helper may have checked the object, or may give None for a bad one.
+    if attribute and not _is_direct_query(assertions[0].test, function):
+        with suppress(NotImplementedError):
+            if getattr(value, attribute):
+                return True
     advice = f"its attribute `.{attribute}`" if attribute else "one of its attributes"
     observed = f"{location} asserts a testinfra object, which is always true"
     raise InconclusiveError(
@@ -116,6 +122,16 @@ def _is_guard(value: object, variables: Mapping[str, object], assertions: list[a
     return False
 
 
+def _is_direct_query(node: ast.expr, function: ast.FunctionDef) -> bool:
+    """Return whether an expression is a call such as `host.file(…)`, or a variable for one."""
+    from testinfra.modules import modules
+
+    names = {"run", "run_test", "port", *modules}
+    sources = _list_assigned_values(function, node.id) if isinstance(node, ast.Name) else [node]
+    callees = (source.func for source in sources if isinstance(source, ast.Call))
+    return any(isinstance(callee, ast.Attribute) and callee.attr in names for callee in callees)
+
+
 def _can_be_false(
     node: ast.expr | None, function: ast.FunctionDef, variables: Mapping[str, object], depth: int
 ) -> bool:
@@ -129,6 +145,9 @@ def _can_be_false(
         case ast.Call(ast.Attribute(attr="get" | "pop"), [_, default]):
             sources = [default]
         case ast.Call(ast.Attribute(attr="get"), [_]):
+            return True
+        case ast.Call(ast.Attribute(attr="run_expect")):
+            # This method asserts the exit status itself.
             return True
         case ast.Call(ast.Name("any"), [ast.GeneratorExp(_, loops) | ast.ListComp(_, loops)]):
             return any(loop.ifs for loop in loops)

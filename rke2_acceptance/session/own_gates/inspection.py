@@ -85,7 +85,7 @@ class _Inspector:
         problems = [
             _describe_assertion(assertion, self._index.locate(definition, (path, *helpers)))
             for definition in self._index.find_used(function, path, helpers)
-            if (assertion := code.find_container_assertion(definition))
+            if (assertion := code.find_always_true_assertion(definition))
         ]
         return min(problems, default=None)
 
@@ -104,13 +104,16 @@ class _Inspector:
 
 
 def _describe_assertion(assertion: ast.Assert, path: Path) -> Finding:
-    """Return the finding for an `assert` of a tuple, a list or a generator."""
+    """Return the finding for an `assert` of a tuple, a constant, a list or a generator."""
     location = format_location(path, assertion.lineno)
     if isinstance(assertion.test, ast.Tuple):
         kind = "a tuple"
         hint = Fix("remove the outer parentheses of that `assert`")
+    elif isinstance(assertion.test, ast.Constant | ast.BoolOp):
+        kind = "a constant"
+        hint = Fix("assert a condition, as in `assert value in (1, 2), 'message'`")
     else:
-        kind = "a list" if isinstance(assertion.test, ast.List) else "a generator"
+        kind = "a generator" if isinstance(assertion.test, ast.GeneratorExp) else "a list"
         hint = Fix("assert each condition, or put `all(…)` around them")
     return Finding(f"{location} asserts {kind}, which is always true", hint=hint)
 

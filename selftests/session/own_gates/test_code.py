@@ -109,11 +109,20 @@ def test_which_tests_are_generators(body, expected):
         ("assert (size == 3 for size in sizes)", True),
         ("assert [size for size in sizes if size]", False),
         ("assert [*sizes]", False),
+        ("assert [size == 3 for size in sizes]", True),
+        ("assert [file.exists for file in files]", True),
+        ("assert [pod.name for pod in pods]", False),
+        ("assert [file.exists for file in files if file.size]", False),
+        ("assert mode == 0o400 or 0o600", True),
+        ("assert 'wrong size', size == 3", True),
+        ("assert (user or 'root') == 'root'", False),
+        ("assert size or 0", False),
+        ("assert True", False),
     ],
 )
-def test_an_assertion_of_a_tuple_is_refused(body, is_refused):
+def test_an_assertion_that_is_always_true_is_refused(body, is_refused):
     function = ast.parse(f"def test():\n    {body}").body[0]
-    assert bool(code.find_container_assertion(function)) is is_refused
+    assert bool(code.find_always_true_assertion(function)) is is_refused
 
 
 @pytest.mark.parametrize(

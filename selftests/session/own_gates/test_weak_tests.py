@@ -12,6 +12,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.session.checks.truth_values import refuse_bare_objects
 
 RESULT = CommandResult(None, 1, b"false", b"", b"")
+SUCCESS = CommandResult(None, 0, b"true", b"", b"")
 HELPERS = """
 def find_failed(results):
     for result in results:
@@ -32,12 +33,12 @@ def run_test(tmp_path, request):
     class Config:
         add_cleanup = request.addfinalizer
 
-    def run(body):
+    def run(body, result=RESULT):
         path = tmp_path / "test_user.py"
         path.write_text(f"def test(result, service):\n    {body}\n{HELPERS}")
         namespace = {"File": File, "Host": Host, "Mock": Mock}
         exec(compile(path.read_text(), path, "exec"), namespace)
-        namespace["test"](RESULT, Service("rke2-server"))
+        namespace["test"](result, Service("rke2-server"))
 
     refuse_bare_objects(Config)
     return run
@@ -90,10 +91,32 @@ def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attri
         "check = service.run if service.run else None\n    assert callable(check)",
         "assert service.run.__name__ == 'run'",
         "assert Host(Mock()).run('true') is not None",
+        "assert Host(Mock(run=lambda _: result)).run_expect([1], 'false')",
     ],
 )
 def test_other_uses_of_the_truth_value_keep_working(run_test, body):
     assert run_test(body) is None
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "assert result, 'the fixture has found nothing'",
+        "assert Mock(find=lambda: result).find()",
+        "assert next(item for item in [result] if item.succeeded)",
+        "matches = [item for item in [result] if item.succeeded]\n    assert any(matches)",
+    ],
+)
+def test_an_object_that_other_code_has_chosen_passes_if_its_attribute_is_true(run_test, body):
+    assert run_test(body, SUCCESS) is None
+
+
+@pytest.mark.parametrize(
+    "body", ["assert host.run('true')", "reply = host.run('true')\n    assert reply"]
+)
+def test_an_object_straight_from_the_host_is_refused_even_after_a_success(run_test, body):
+    with pytest.raises(InconclusiveError, match="always true"):
+        run_test(f"host = Host(Mock(run=lambda _: result))\n    {body}", SUCCESS)
 
 
 @pytest.mark.parametrize(

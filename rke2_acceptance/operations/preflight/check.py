@@ -131,6 +131,7 @@ class Preflight:
             tainted = comparisons.check_not_all_tainted(checked)
             findings += (finding.copy_with(code=f"{_CHECK}.{finding.code}") for finding in tainted)
         findings += self._check_pod_range(checked)
+        findings += self._check_interfaces(checked)
         if self._joins_unnamed_cluster:
             self._leave_out("the paths to the cluster's other nodes", _ADD_SSH)
         findings = self._add_path_findings(findings)
@@ -316,6 +317,16 @@ class Preflight:
             for finding in comparisons.check_pod_range(server, node_count, is_needed=is_needed):
                 yield _locate(finding, server.name)
 
+    def _check_interfaces(self, checked: Sequence[Machine]) -> Iterator[Finding]:
+        """Yield a finding for each machine that lacks the interface that the plugin is given."""
+        for machine in checked:
+            interface = self._pod_network.required_interface
+            try:
+                for finding in comparisons.check_interface(machine, interface):
+                    yield _locate(finding, machine.name)
+            except ParseError as error:
+                self._skip("Canal's interface", machine.name, str(error))
+
     def _add_path_findings(self, findings: list[Finding]) -> list[Finding]:
         """Test the paths, and return their findings with the others, which they may explain."""
         if len(self._results) == 1:
@@ -347,8 +358,6 @@ class Preflight:
                 self._skip("the paths of the second address", machine.name, _ONE_ADDRESS)
             for portion, reason in list_untested_addresses(machine, host):
                 self._skip(portion, machine.name, reason)
-            missing = comparisons.check_interface(machine, self._pod_network.required_interface)
-            findings = [*findings, *(_locate(finding, machine.name) for finding in missing)]
         report = check_paths(self._ctx, hosts, doubt_other_interface(self._pod_network, machines))
         self._ctx.facts.update(
             paths=report.tested_count,

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from ipaddress import ip_interface
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
-from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.components.nodes.setting_keys import (
@@ -98,16 +97,20 @@ def group_machines(
 
 def check_interface(machine: Machine, interface: str) -> Iterator[Finding]:
     """Yield a finding if the machine lacks the interface that Canal's `flannel.iface` names."""
-    with suppress(ParseError):
-        addresses = machine.host.facts.addresses
-        names = {"", *addresses.values(), *(str(address.ip) for address in addresses)}
-        if machine.is_checked and interface not in names:
-            yield Finding(
-                f"Canal's `flannel.iface` is {excerpt(interface)}, but no such interface has an "
-                "address here",
-                code="invalid-setting",
-                hint=Fix("Correct it in the HelmChartConfig rke2-canal.", Effect.HARMLESS),
-            )
+    if not interface:
+        return
+    addresses = machine.host.facts.addresses
+    if interface not in {*addresses.values(), *(str(address.ip) for address in addresses)}:
+        advice = (
+            "Give this host that interface, with an address. Change the name in the "
+            "HelmChartConfig rke2-canal only if it is wrong for every node."
+        )
+        yield Finding(
+            f"Canal's `flannel.iface` is {excerpt(interface)}, but no such interface has an "
+            "address here",
+            code="invalid-setting",
+            hint=Fix(advice, Effect.HARMLESS),
+        )
 
 
 def check_node_name(machine: Machine, owners: Sequence[Machine]) -> Iterator[Finding]:

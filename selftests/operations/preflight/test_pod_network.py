@@ -239,6 +239,30 @@ def test_every_host_needs_the_interface_that_canal_is_given(run, values, is_miss
     assert hosts == [machine.name for machine in machines if is_missing]
 
 
+MISSING_INTERFACE = {MANIFEST: make_chart_config("canal", "flannel: {iface: eth1}")}
+
+
+def test_a_single_server_needs_canals_interface_too(run):
+    server, _ = describe_pair("", MISSING_INTERFACE)
+    outcome = run([server], lambda *_: None, files=MISSING_INTERFACE)
+    assert outcome.summary == ["FAIL invalid-setting server-1"]
+
+
+def test_canals_interface_is_named_as_unchecked_if_the_addresses_cannot_be_read():
+    machines = describe_pair("node-ip: 192.0.2.1", MISSING_INTERFACE)
+    machines[0].host.facts.outputs["addresses"] = (127, "")
+    outcome = judge(*machines, files=MISSING_INTERFACE)
+    assert "Canal's interface for server-1" in outcome.unchecked
+
+
+def test_a_new_host_is_not_told_to_change_the_interface_of_a_running_cluster(run):
+    machines = describe_pair(
+        "", MISSING_INTERFACE, state="running", is_checked=False, interfaces=two_networks(1)
+    )
+    (finding,) = run(machines, lambda *_: None, files=MISSING_INTERFACE).findings
+    assert finding.hint.startswith("Give this host that interface")
+
+
 @pytest.mark.parametrize(
     ("detection", "blocked", "is_noted"),
     [

@@ -84,16 +84,17 @@ def _get_truth_value(value: object) -> bool:
         hint = Fix(f"call it, as in `.{value.func.__name__}(…)`")
         raise InconclusiveError(Finding(observed, hint=hint))
     attribute = next((name for name in _ATTRIBUTES if hasattr(type(value), name)), None)
+    is_direct = _is_direct_query(assertions[0].test, function)
     # A fixture or a helper may have checked the object, or may give None for a bad one.
-    if attribute and not _is_direct_query(assertions[0].test, function):
+    if attribute and not is_direct:
         with suppress(NotImplementedError):
             if getattr(value, attribute):
                 return True
     advice = f"its attribute `.{attribute}`" if attribute else "one of its attributes"
+    if not is_direct:
+        advice += ", or that it `is not None`"
     observed = f"{location} asserts a testinfra object, which is always true"
-    raise InconclusiveError(
-        Finding(observed, hint=Fix(f"assert {advice}, or that it `is not None`"))
-    )
+    raise InconclusiveError(Finding(observed, hint=Fix(f"assert {advice}")))
 
 
 class _Method(partial[object]):

@@ -115,8 +115,9 @@ def test_an_object_that_other_code_has_chosen_passes_if_its_attribute_is_true(ru
     "body", ["assert host.run('true')", "reply = host.run('true')\n    assert reply"]
 )
 def test_an_object_straight_from_the_host_is_refused_even_after_a_success(run_test, body):
-    with pytest.raises(InconclusiveError, match="always true"):
+    with pytest.raises(InconclusiveError, match="always true") as error:
         run_test(f"host = Host(Mock(run=lambda _: result))\n    {body}", SUCCESS)
+    assert error.value.args[0].hint == "assert its attribute `.succeeded`"
 
 
 @pytest.mark.parametrize(

@@ -141,6 +141,7 @@ def serialize_finding(
         rows=list(finding.details[:_MAX_LOGGED_ITEMS]),
         seen=finding.observed,
         symptom_of=has_links and list(map(str, finding.symptom_of)),
+        shows=has_links and str(finding.shows),
     )
 
 

@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import get_hint_label
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated, shorten
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_drill_history
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
@@ -233,14 +235,27 @@ def _build_failure_cards(
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
     pass_times = _find_last_pass_times(log) if failing else {}
     cards = []
-    for problem in group_gate_failures(failing):
+    has_split = _shows_split_etcd(failing)
+    problems = group_gate_failures(failing)
+    problems.sort(key=lambda problem: not _shows_split_etcd(problem.statements))
+    for problem in problems:
         first = problem.records[0]
         last_passed_at = pass_times.get((first.gate, first.node, first.roll_id), "")
         formatter = formatters[first.is_api_only]
         card = _build_failure_card(problem, log, formatter, last_passed_at)
         card.rows["warnings"] = list_gate_warnings(problem.statements, warnings_from)
+        # No server may be started or changed until someone has chosen the cluster to keep.
+        if has_split and card.rows.get("fix") and not card.is_urgent:
+            del card.rows["fix"]
+            card.rows["next"] = ["change nothing while there is more than one etcd cluster"]
         cards.append(card)
     return cards
+
+
+def _shows_split_etcd(records: Iterable[GateRecord]) -> bool:
+    """Return whether one of the records says that there are several etcd clusters."""
+    entries = (entry for record in records for entry in list_finding_entries(record))
+    return any(entry.get("shows") == Cause.ETCD_SPLIT for entry in entries)
 
 
 def _build_failure_card(

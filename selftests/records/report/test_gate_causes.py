@@ -268,6 +268,14 @@ def test_a_second_etcd_cluster_is_not_hidden_by_an_endpoint_that_is_down(run_gat
     assert any("there are 2 etcd clusters" in card.headline for card in cards)
 
 
+@pytest.mark.parametrize("fault", [{"server-stopped": "rke-cp01"}, {"applied-control-planes": 2}])
+def test_a_second_etcd_cluster_comes_first_and_no_other_card_has_a_repair(run_gates, fault):
+    split, other = run_gates(PHASE_C, fault, {"etcd-two-clusters": ["rke-cp02"]})
+    assert "there are 2 etcd clusters" in split.headline
+    assert "fix" not in other.rows
+    assert "change nothing" in get_text(other)
+
+
 def test_an_alarm_is_stated_once(run_gates):
     (card,) = run_gates(["B.5", "C.1"], {"etcd-alarm": "NOSPACE"})
     assert card.headline == "etcd has a NOSPACE alarm"

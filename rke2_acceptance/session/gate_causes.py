@@ -114,8 +114,9 @@ class CauseFinder:
                 used |= {cause.id: cause for chain in chains for cause in chain}
                 linked.append(finding.copy_with(symptom_of=(chains[0][0].id,)))
             else:
-                # If a query has failed for a known reason, a node's logs would only mislead.
-                if not (is_inconclusive and finding.cause):
+                # If the repair or the reason for a failed query is known, logs would only mislead.
+                has_repair = isinstance(finding.hint, Fix)
+                if not (finding.cause and (is_inconclusive or has_repair)):
                     unexplained.append(finding)
                 # A second cluster must be read first, and its card says which servers are down.
                 if not has_split_etcd(findings):
@@ -278,10 +279,19 @@ def has_split_etcd(findings: Iterable[Finding]) -> bool:
 
 
 def _list_outages(cluster: Cluster, causes: Causes, finding: Finding) -> list[Finding]:
-    """Return the faults of the servers whose members are missing, which need cards of their own."""
-    if Cause.NOT_JOINED.on() not in finding.symptom_of:
-        return []
-    faults = (causes.find([Cause.API_DOWN.on(name)]) for name in _list_subjects(cluster, finding))
+    """Return the faults of the servers that need their own cards beside a finding about etcd."""
+    names: list[str] = []
+    if Cause.NOT_JOINED.on() in finding.symptom_of:
+        names += [Cause.API_DOWN.on(name) for name in _list_subjects(cluster, finding)]
+    if finding.code == FindingCode.CHANGE_NOTHING:
+        # During a bring-up, the later servers have not been set up yet.
+        names += [
+            Cause.RKE2_DOWN.on(server.name)
+            for server in cluster.control_planes
+            if server.name not in causes.absent_nodes
+            if not causes.find([Cause.NOT_JOINED.on(server.name)])
+        ]
+    faults = (causes.find([name]) for name in names)
     return [cause for fault in faults if fault for cause in causes.list_chain(fault)]
 
 

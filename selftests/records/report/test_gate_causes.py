@@ -276,6 +276,26 @@ def test_a_second_etcd_cluster_comes_first_and_no_other_card_has_a_repair(run_ga
     assert "change nothing" in get_text(other)
 
 
+@pytest.mark.parametrize(
+    ("fault", "headline"),
+    [
+        ({"etcd-alarm": "NOSPACE"}, "NOSPACE alarm"),
+        ("etcd-unstarted", "member has not started"),
+        ({"api-certificate-names": {"node": "rke-cp01", "names": ["127.0.0.1"]}}, "`tls-san`"),
+    ],
+)
+def test_a_stopped_server_stays_off_the_card_of_another_fault(run_gates, fault, headline):
+    cards = run_gates(["C.1", "C.2"], fault, {"server-stopped": "rke-cp02"})
+    assert_each_has_a_card(cards, headline, "rke2-server.service is stopped")
+    (card,) = (card for card in cards if headline in card.headline)
+    assert "systemctl start" not in get_text(card)
+
+
+def test_a_server_that_is_not_due_yet_gets_no_card_beside_an_alarm(run_gates):
+    cards = run_gates(["B.5"], {"applied-control-planes": 1}, {"etcd-alarm": "NOSPACE"})
+    assert_each_has_a_card(cards, "NOSPACE alarm")
+
+
 def test_an_alarm_is_stated_once(run_gates):
     (card,) = run_gates(["B.5", "C.1"], {"etcd-alarm": "NOSPACE"})
     assert card.headline == "etcd has a NOSPACE alarm"

@@ -302,6 +302,7 @@ def check_snapshot_saved(result: SaveResult) -> Findings:
                 f"the snapshot {COMPRESSED_MESSAGE}", where=host, details=[snapshot.name], hint=hint
             )
             return (zipped,) if snapshot.compressed else ()
+        observed = "`etcd-snapshot save` reported success, but did not save the expected snapshot"
         saved = f"it saved {excerpt(', '.join(result.names))}"
         details = [
             f"{saved}, expected one {result.base}-{host}-<seconds>",

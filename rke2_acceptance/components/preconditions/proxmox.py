@@ -274,6 +274,13 @@ def _check_vm_snapshot(
         )
         return (finding(f"{vm} has no snapshot {snapshot_name}", details=[others]),)
     if state := require_known(vm.detail).state:
+        if server_start.directory_created is None:
+            # Proxmox refuses a new snapshot while the VM is locked or the name is in use.
+            removal = (
+                f"if no task is running for the VM on {vm.vm.proxmox_node}, first run "
+                f"`qm unlock {vm.vm.vm_id}` and `qm delsnapshot {vm.vm.vm_id} {snapshot_name}`"
+            )
+            finding = partial(finding, hint=Fix(f"{removal}\n{snapshot_hint}"))
         return (finding(f"snapshot {snapshot_name} is incomplete (snapstate {excerpt(state)})"),)
     return _check_taken_before_start(vm, snapshot_name, server_start, limits)
 

@@ -235,9 +235,9 @@ def _build_failure_cards(
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
     pass_times = _find_last_pass_times(log) if failing else {}
     cards = []
-    has_split = _shows_split_etcd(failing)
+    has_split = _shows_cause(failing, Cause.ETCD_SPLIT)
     problems = group_gate_failures(failing)
-    problems.sort(key=lambda problem: not _shows_split_etcd(problem.statements))
+    problems.sort(key=lambda problem: not _shows_cause(problem.statements, Cause.ETCD_SPLIT))
     for problem in problems:
         first = problem.records[0]
         last_passed_at = pass_times.get((first.gate, first.node, first.roll_id), "")
@@ -252,10 +252,10 @@ def _build_failure_cards(
     return cards
 
 
-def _shows_split_etcd(records: Iterable[GateRecord]) -> bool:
-    """Return whether one of the records says that there are several etcd clusters."""
+def _shows_cause(records: Iterable[GateRecord], cause: Cause) -> bool:
+    """Return whether a finding in one of the records shows this cause."""
     entries = (entry for record in records for entry in list_finding_entries(record))
-    return any(entry.get("shows") == Cause.ETCD_SPLIT for entry in entries)
+    return any(entry.get("shows") == cause for entry in entries)
 
 
 def _build_failure_card(
@@ -290,6 +290,8 @@ def _build_failure_card(
         rows = {label: lines for label, lines in rows.items() if label not in HINT_LABELS}
         rows["next"] = [advice.ATTEST_FIRST]
     rows = explain_gate_rows(rows, records)
+    if _shows_cause(records, Cause.ENDPOINT_DOWN) and not any(map(rows.get, HINT_LABELS)):
+        rows["diagnose"] = ["on each control plane: sudo journalctl -u rke2-server -n 50"]
     if problem.symptoms:
         gate_count = len({record.gate for record in listed_records})
         gate_names = f"{gate_count} gates" if gate_count > _MAX_NAMED_GATES else gate_names

@@ -87,6 +87,13 @@ def test_an_incomplete_snapshot_fails(state):
     assert f"is incomplete (snapstate `{state}`)" in message
 
 
+def test_an_incomplete_snapshot_is_replaced_only_before_the_first_start():
+    incomplete = vm(detail=SnapshotDetail(STARTED, "prepare"))
+    message = check_vm(incomplete, first_start(directory_created=None))
+    assert message.index("qm delsnapshot 8011") < message.index("qm snapshot 8011")
+    assert "delsnapshot" not in check_vm(incomplete)
+
+
 def test_a_newer_snapshot_fails_even_if_one_start_time_is_unknown():
     assert "had started on rke-cp01 by 2026-08-30T01:00:00Z" in check_vm(vm(5))
     assert "by 2026-08-30T01:00:00Z" in check_vm(vm(5), first_start(cluster_created=NO_RESPONSE))

@@ -74,6 +74,7 @@ def test_unsafe_snapshot_directory_is_inconclusive(directory):
     [
         (0, (NAME,), "", ""),
         (0, (), "", "it saved nothing"),
+        (0, (), "", "did not save the expected snapshot"),
         (0, (NAME, NAME), "", "expected one"),
         (0, ("on-demand-rke-cp01-1",), "", "expected one"),
         (0, (f"{NAME}.zip",), "", "is compressed"),

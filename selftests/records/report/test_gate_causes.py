@@ -296,6 +296,13 @@ def test_a_server_that_is_not_due_yet_gets_no_card_beside_an_alarm(run_gates):
     assert_each_has_a_card(cards, "NOSPACE alarm")
 
 
+def test_the_card_of_an_api_that_hangs_says_where_to_look():
+    finding = Finding("no response").copy_with(shows=Cause.ENDPOINT_DOWN)
+    record = create_record("P1", serialize_findings(finding, has_links=True), "UNKNOWN")
+    (card,) = build_problem_cards([record], LogState())
+    assert "journalctl" in card.rows["diagnose"][0]
+
+
 def test_an_alarm_is_stated_once(run_gates):
     (card,) = run_gates(["B.5", "C.1"], {"etcd-alarm": "NOSPACE"})
     assert card.headline == "etcd has a NOSPACE alarm"

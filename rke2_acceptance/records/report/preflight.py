@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT, get_findings
@@ -26,12 +27,13 @@ _PATH_STATUSES: Final = {"open": "PASS", "blocked": "FAIL", "not tested": "none"
 
 @dataclass(frozen=True, slots=True)
 class HostRow:
-    """A checked host, with the codes of the findings about it."""
+    """A checked host, with the codes of the findings about it and the texts of its warnings."""
 
     status: str
     name: str
     address: str
     codes: list[str]
+    warnings: list[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +70,8 @@ def list_hosts(record: GateRecord) -> list[HostRow]:
         levels += [path.status for path in blocked if name in (*path.sources, *path.targets)]
         status = min(levels, key=_STATUSES.index, default="UNKNOWN" if is_interrupted else "PASS")
         codes = list(dict.fromkeys(finding.code for finding in findings))
-        rows.append(HostRow(status, name, str(addresses.get(name, "")), codes))
+        warnings = [finding.headline for finding in findings if finding.level is Level.WARN]
+        rows.append(HostRow(status, name, str(addresses.get(name, "")), codes, warnings))
     return sorted(rows, key=lambda row: _STATUSES.index(row.status))
 
 

@@ -136,6 +136,23 @@ def test_the_title_names_every_failed_gate_and_leaves_the_findings_to_the_cards(
     assert "two members" not in title
 
 
+def test_the_search_for_a_cause_does_not_displace_the_evidence_of_the_gate(make_record):
+    status = {"host": "ops", "command": "cilium status", "stdout": "cilium: 1 error"}
+    addresses = {"host": "a", "command": "ip addr", "stdout": "cilium_host"}
+    lists = [{"request": f"GET /{number}", "stdout": f"cilium {number}"} for number in range(3)]
+    record = make_record(
+        "E.2",
+        Verdict.FAIL,
+        evidence=[status, addresses, *lists],
+        facts={"causes": []},
+        found={"findings": [{"seen": "`cilium` has 1 error", "where": "a"}]},
+    )
+
+    decisive, _, _ = evidence.partition_evidence(record)
+
+    assert decisive[0] == status
+
+
 @pytest.mark.parametrize("padding", range(8))
 def test_json_is_cut_between_its_fields(padding):
     fields = ",".join(['"interface":"ethernet"'] * 20)

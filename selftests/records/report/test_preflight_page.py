@@ -50,6 +50,13 @@ def test_a_host_passes_only_if_no_finding_and_no_blocked_path_concerns_it(record
     assert rows == [("a", "FAIL"), ("b", "FAIL"), ("c", "WARN"), ("a-2", "PASS")]
 
 
+def test_the_row_of_a_host_has_the_text_of_its_warning(make_record):
+    warning = {"code": "preflight.swap", "level": "WARN", "subject": "a", "message": "swap is on"}
+    record = make_record("preflight", facts={"hosts": ["a"], "results": [warning]})
+    (row,) = preflight.list_hosts(record)
+    assert "swap is on" in row.warnings[0]
+
+
 def test_no_host_of_an_interrupted_preflight_passes(make_record):
     record = make_record("preflight", Verdict.UNKNOWN, facts={"hosts": ["a"]})
     assert [row.status for row in preflight.list_hosts(record)] == ["UNKNOWN"]

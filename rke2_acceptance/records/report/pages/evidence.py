@@ -14,7 +14,7 @@ from rke2_acceptance.records.applylog.describe import (
     format_result_status,
 )
 from rke2_acceptance.records.applylog.escaping import escape_invisible
-from rke2_acceptance.records.applylog.explanations import EXPLANATIONS
+from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
 from rke2_acceptance.records.report.findings import as_list, get_record_findings
 from rke2_acceptance.records.report.run_summary import get_nested
@@ -69,7 +69,12 @@ def partition_evidence(record: GateRecord) -> tuple[list[Entry], list[Entry], li
             str(entry.get("host") if entry.get("unanswered") else id(entry)): entry
             for entry in decisive
         }
-        decisive = list(by_host.values())[-_MAX_EXPANDED_ENTRIES:]
+        decisive = list(by_host.values())
+        if CAUSES in record.facts:
+            # The later requests searched for the cause, and may contain the same words by chance.
+            decisive = decisive[:_MAX_EXPANDED_ENTRIES]
+        else:
+            decisive = decisive[-_MAX_EXPANDED_ENTRIES:]
     decisive_ids, latest_ids = set(map(id, decisive)), set(map(id, latest.values()))
     others = [entry for entry in latest.values() if id(entry) not in decisive_ids]
     return decisive, others, [entry for entry in record.evidence if id(entry) not in latest_ids]
@@ -93,7 +98,8 @@ def find_cited_line(entry: Entry, citations: Iterable[str]) -> tuple[str, str, s
     for citation in citations:
         for name in STREAM_NAMES:
             before, matched, after = str(entry.get(name) or "").partition(citation)
-            if matched and not (after[:1].isdigit() or before.endswith("_")):
+            is_in_name = before.endswith("_") or after.startswith("_")
+            if matched and not (after[:1].isdigit() or is_in_name):
                 start = _keep_last_words(before.rpartition("\n")[2])
                 return start, matched, _keep_first_words(after.partition("\n")[0])
     return None

@@ -102,7 +102,7 @@ def test_all_nodes_are_ready_and_stay_so(
     )
 
 
-@gate("D2.labels", claim="only the workers carry the worker label, with its exact value")
+@gate("D2.labels", claim="only the workers have the worker label, with its exact value")
 def test_exactly_three_workers_carry_the_exact_label(
     kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:

@@ -177,7 +177,7 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
     Gate(
         id="D2.labels",
         phase=Phase.D2,
-        title="only the workers carry the worker label, with its exact value",
+        title="only the workers have the worker label, with its exact value",
         section=_SECTION,
         stop="a platform worker without the exact label, or the label on another node",
         reads="from the Kubernetes API: the labels of all nodes",

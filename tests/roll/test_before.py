@@ -132,7 +132,7 @@ def test_removed_apis(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_stored_versions(roll: RollContext) -> None:
-    """The target supports the stored versions of the VolumeSnapshot CRDs."""
+    """The target supports the VolumeSnapshot CRDs' stored versions."""
     roll.require(stored_versions.check_stored_versions)
 
 
@@ -223,7 +223,7 @@ def test_disk_of_node(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_budgets_for_node(roll: RollContext) -> None:
-    """No PodDisruptionBudget or unmanaged pod blocks this node's drain."""
+    """No PodDisruptionBudget or unmanaged pod blocks the drain."""
     wait_until(roll, f"the budgets allow the drain of {roll.node.name}", preflight.check_budgets)
 
 

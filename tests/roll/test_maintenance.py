@@ -85,7 +85,7 @@ def test_node_state(roll: RollContext) -> None:
     first=True,
 )
 def test_key_rotated(roll: RollContext) -> None:
-    """The key is rotated, and the server that rotated it restarts first."""
+    """The key is rotated on the server that restarts first."""
     roll.require_eventually(
         encryption_key.check_may_restart,
         description="all Secrets are re-encrypted",

@@ -138,7 +138,7 @@ def test_volumes(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_redundancy(roll: RollContext) -> None:
-    """Workloads survive losing this node and the nodes already down."""
+    """Workloads survive without this node and any that are down."""
     wait_until(roll, f"the workloads can spare {roll.node.name}", check_with_absent_nodes)
 
 
@@ -149,7 +149,7 @@ def test_redundancy(roll: RollContext) -> None:
     last=True,
 )
 def test_recheck(roll: RollContext) -> None:
-    """Quorum, the API and the nodes still pass at the end of this step."""
+    """Quorum, the API and the nodes pass a final check."""
     wait_until(roll, f"the cluster can spare {roll.node.name}", check_safety_again)
     roll.facts["observed"] = (
         "After the other gates, etcd's members, the other API servers and the nodes were read "

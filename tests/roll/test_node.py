@@ -63,7 +63,7 @@ def test_service(roll: RollContext) -> None:
     depends_on=["node.service"],
 )
 def test_ready(roll: RollContext) -> None:
-    """The kubelet has the expected version and has reported Ready again."""
+    """The kubelet has the expected version and is Ready again."""
     wait_until(roll, f"{roll.node.name} is Ready", recovery.check_kubelet)
 
 

@@ -57,7 +57,7 @@ def test_plans_start_no_other_node(roll: RollContext) -> None:
     depends_on=["next.quorum", "next.api"],
 )
 def test_no_other_release(roll: RollContext) -> None:
-    """No node has the release label or an upgrade Job before its turn."""
+    """No node has the release label or an upgrade Job too early."""
     roll.require(upgrade_jobs.check_no_other_release)
 
 

@@ -316,13 +316,15 @@ def _build_paused_card(record: GateRecord) -> Card:
     return Card(CardStatus.PAUSED, "", format_finding_headline(finding), rows, footer)
 
 
-def build_roll_success_card(run: RollRun, log: LogState, pass_summary: str) -> Card:
+def build_roll_success_card(
+    run: RollRun, log: LogState, pass_summary: str, *, is_complete: bool
+) -> Card:
     """Return the card of a roll's run in which nothing failed, with the next command."""
     logged = log.rolls.get_roll_of_run(run.id)
     roll = logged.build_state() if logged else None
     selection = f"{roll.kind.command if roll else run.procedure} {run.step}"
     card = Card(CardStatus.ALL_PASSED, "", pass_summary, selection=selection)
-    if run.step == "check":
+    if run.step == "check" and is_complete:
         card.headline = f"{pass_summary} The cluster is ready."
     if roll is None:
         return card

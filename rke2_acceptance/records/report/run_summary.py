@@ -201,7 +201,8 @@ def build_run_cards(
         summary = (
             _format_pass_summary(records, verdicts, "gate", roll_run.started) if records else ""
         )
-        return [roll_cards.build_roll_success_card(roll_run, log, summary)]
+        is_complete = not format_unchecked(records)
+        return [roll_cards.build_roll_success_card(roll_run, log, summary, is_complete=is_complete)]
     return cards or [_build_success_card(records, log, run)]
 
 

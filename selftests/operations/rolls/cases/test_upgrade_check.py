@@ -115,3 +115,18 @@ def test_maintenance_points_to_the_upgrade_command(tmp_path):
     ended = suite(*to_pytest_arguments("maintenance", ["check"]), f"--reports={tmp_path}")
     assert ended.status == 4
     assert "upgrade check" in ended.screen
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_forbidden", [False, True])
+def test_the_cluster_is_called_ready_only_if_everything_was_checked(tmp_path, is_forbidden):
+    faults = [{"rke2-version": "v1.33.9+rke2r1"}]
+    if is_forbidden:
+        faults.append({"api-forbids": {"request": "GET .*customresourcedefinitions.*"}})
+    scenario = tmp_path / "role.yaml"
+    scenario.write_text(json.dumps({"name": "role", "faults": faults}))
+    ended = run(tmp_path, "upgrade", "--to=v1.33.10+rke2r1", f"--scenario={scenario}")
+    text = " ".join(ended.screen.split())
+    assert ended.status == 0, ended.screen
+    assert ("Not checked: before.stored-versions" in text) == is_forbidden
+    assert ("The cluster is ready" in text) != is_forbidden

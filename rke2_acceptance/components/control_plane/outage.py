@@ -99,6 +99,7 @@ _KILL_MODE_EXPLANATION = (
     "RKE2's unit has KillMode=process: stopping it alone leaves etcd and kube-apiserver running, "
     "and `systemctl is-active` says nothing about them; `stop_method: killall` stops them"
 )
+_SURVIVOR_EXPLANATION = "the process has survived rke2-killall.sh, or was started again"
 _LISTENER_LINE = re.compile(r"LISTEN\s+\d+\s+\d+\s+(?P<socket>\S+:\d{1,5})\s+\S+(?:\s.*)?")
 
 _KILLALL_SCRIPT = "/usr/local/bin/rke2-killall.sh"
@@ -249,18 +250,17 @@ def check_server_ports_open(ports: PortStatus) -> Findings:
     return combine_findings(findings, list_unknown_reasons(*ports.probes.values()))
 
 
-def check_server_ports_closed(ports: PortStatus) -> Findings:
+def check_server_ports_closed(ports: PortStatus, method: StopMethod | None = None) -> Findings:
     """Return a finding for each server port that accepts connections or is still listening.
 
     While a port is open, the drill's measurements do not show an outage.
     """
+    reason = _SURVIVOR_EXPLANATION if method is StopMethod.KILLALL else _KILL_MODE_EXPLANATION
     findings, unknown = [], list_unknown_reasons(*ports.probes.values(), ports.listeners)
     for port, probe in ports.probes.items():
         if isinstance(probe, TcpConnected):
             findings.append(
-                _build_port_finding(
-                    ports.node, f"port {port} still accepts connections", _KILL_MODE_EXPLANATION
-                )
+                _build_port_finding(ports.node, f"port {port} still accepts connections", reason)
             )
         elif (
             isinstance(probe, ConnectionRejected)
@@ -275,7 +275,7 @@ def check_server_ports_closed(ports: PortStatus) -> Findings:
                 ports.node,
                 "RKE2's ports are still listening",
                 excerpt(sockets),
-                _KILL_MODE_EXPLANATION,
+                reason,
             )
         )
     return combine_findings(findings, unknown)
@@ -456,7 +456,7 @@ class ControlPlaneOutage(Drill):
         name, has_both = self.target.name, self.target.runs_etcd and self.target.runs_api_server
         roles, ports = _describe_server_roles(self.target)
         self.context.wait_until_passes(
-            lambda: check_server_ports_closed(self.ports.for_node(self.target)),
+            self._check_ports_closed,
             f"{roles} on {name} {'are' if has_both else 'is'} down",
             within=self.context.cluster.limits.server_stop,
         )
@@ -481,7 +481,7 @@ class ControlPlaneOutage(Drill):
         findings = check_all(
             lambda: check_api_ready(self.api.readyz_through_vip(), context.cluster),
             self._check_member_count,
-            lambda: check_server_ports_closed(self.ports.for_node(self.target)),
+            self._check_ports_closed,
             lambda: lease_findings,
         )
         self._record_coverage(coverage, has_passed=not findings)
@@ -507,6 +507,11 @@ class ControlPlaneOutage(Drill):
             context.record_fact("VIP moved", has_vip_moved)
         if warnings := coverage.list_warnings():
             context.record_fact(WARNINGS, warnings)
+
+    def _check_ports_closed(self) -> Findings:
+        """Return a finding for each port of the stopped server that is still open."""
+        ports = self.ports.for_node(self.target)
+        return check_server_ports_closed(ports, self.context.cluster.stop_method)
 
     def _check_member_count(self) -> Findings:
         """Return a finding for each other server that lists a wrong number of etcd members."""

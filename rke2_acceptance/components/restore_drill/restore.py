@@ -329,10 +329,11 @@ class RestoreDrill:
     def _wait_for_closed_ports(self) -> str:
         """Wait until every server's API and etcd ports are closed, and return a summary."""
         ports, nodes = Ports(self.cluster, self.context.client), self.cluster.control_planes
+        method = self.context.cluster.stop_method
         self.context.wait_until_passes(
             lambda: check_all(
                 *(
-                    (lambda node=node: check_server_ports_closed(ports.for_node(node)))
+                    (lambda node=node: check_server_ports_closed(ports.for_node(node), method))
                     for node in nodes
                 )
             ),

@@ -343,10 +343,12 @@ class Sandbox:
                 )
             )
         if result.status != HTTPStatus.CREATED:
+            hint = ""
+            if result.status == HTTPStatus.FORBIDDEN:
+                hint = "check the RBAC role, quota or admission policy that the API's error names"
+            details = [describe_change_failure(result)]
             raise InconclusiveError(
-                Finding(
-                    f"the API refused to create {item}", details=[describe_change_failure(result)]
-                )
+                Finding(f"the API refused to create {item}", details=details, hint=hint)
             )
         try:
             return manifests.parse_uid(result.body.decode("utf-8", errors="replace"))

@@ -2,6 +2,7 @@
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import StopMethod
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.control_plane.outage import (
@@ -71,6 +72,13 @@ def test_refused_ports_without_listeners_confirm_the_stop():
 def test_open_or_listening_port_fails(etcd, api, sockets, expected_text):
     findings = check_server_ports_closed(query_ports(world(etcd, api, sockets)))
     assert any(expected_text in finding and "KillMode=process" in finding for finding in findings)
+
+
+def test_killall_is_not_advised_after_it_has_run():
+    ports = query_ports(world("open", "open", Reply(LISTENERS)))
+    text = " ".join(check_server_ports_closed(ports, StopMethod.KILLALL))
+    assert "has survived rke2-killall.sh" in text
+    assert "stop_method" not in text
 
 
 @pytest.mark.parametrize(

@@ -130,7 +130,7 @@ def test_an_image_that_is_missing_from_the_inventory_is_reported():
     [
         (
             {"refuses": {"POST /api/v1/namespaces": 403}},
-            "refused to create .*HTTP 403: `not today`",
+            "refused to create .*HTTP 403: `not today`.*check the RBAC role",
         ),
         ({"silent": ("/pods",)}, "it is unknown whether it was created: POST"),
         ({"silent": ("serviceaccounts",)}, "no answer.*has its default service account"),

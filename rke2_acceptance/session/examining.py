@@ -307,7 +307,12 @@ class Examiner:
 
     def _list_failed_nodes(self, finding: Finding) -> Sequence[str]:
         """Return the names of the nodes that a health finding calls for examining."""
+        from rke2_acceptance.operations.health.causes import keepalived_cause
+
         cluster = self.run.cluster
+        if finding.cause == keepalived_cause(finding.where):
+            # This finding shares its code with a stopped RKE2, whose logs do not explain it.
+            return []
         if finding.code == "H35.down" and cluster.api_was_down:
             return finding.suspects or [cluster.admin_host]
         if finding.level is Level.FAIL and finding.code in _NODE_FAILURE_CODES:

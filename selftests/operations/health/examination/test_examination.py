@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.common.findings.catalog import find_entry
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
+from rke2_acceptance.operations.health.causes import keepalived_cause
 from rke2_acceptance.operations.health.examination.examine import MAX_NODES, examine_nodes
 from rke2_acceptance.operations.health.examination.explain import NO_CAUSE, _is_refuted
 from rke2_acceptance.session.examining import _NODE_FAILURE_CODES, Examiner
@@ -159,6 +160,12 @@ def test_the_effects_of_a_hang_are_not_quoted(lab, tmp_path, code, is_explained)
     error = CheckFailedError(Finding("etcd fails", code=code, where=SERVER))
     Examiner(run).explain_failure(attempt, error)
     assert ("a request failed" in str(attempt.facts)) is is_explained
+
+
+@pytest.mark.parametrize(("cause", "nodes"), [("", [SERVER]), (keepalived_cause(SERVER), [])])
+def test_rke2_is_not_examined_for_a_stopped_keepalived(cause, nodes):
+    finding = Finding("the unit has failed", code="H13.stopped", where=SERVER, cause=cause)
+    assert Examiner(SimpleNamespace(cluster=None))._list_failed_nodes(finding) == nodes
 
 
 def test_the_codes_that_are_examined_exist():

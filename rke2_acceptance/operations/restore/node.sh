@@ -479,7 +479,9 @@ step_delete_node() {
     require_started
     require_first_time "deleted-$1"
     # RKE2 removes a server's etcd member together with its Node.
-    ! list_members | grep -qE "\"$1-[0-9a-f]{8}\"" || refuse "etcd lists a member for $1"
+    LISTED=$(list_members)
+    [ "$LISTED" ] || [ -z "$HAS_ETCD" ] || refuse "etcd's members cannot be listed"
+    ! printf "%s\n" "$LISTED" | grep -qE "\"$1-[0-9a-f]{8}\"" || refuse "etcd lists a member for $1"
     run_kubectl delete node "$1" --wait=false && mark "deleted-$1"
 }
 step_new_snapshot() {

@@ -158,6 +158,15 @@ def test_a_deletion_that_was_printed_before_the_join_is_refused(lab):
 
 
 @pytest.mark.thorough
+def test_no_node_is_deleted_while_the_members_cannot_be_listed(lab):
+    begin(lab, destroyed=cut_power(lab, *PAIR), accepted=WITHOUT_API)
+    deletion = lab.advance("delete-node")
+    join_empty_machine(lab, SECOND)
+    lab.on(FIRST, f"rm {SERVER_DIR}/tls/etcd/peer-server-client.crt")
+    assert "members cannot be listed" in lab.try_command(deletion.commands[0])[1]
+
+
+@pytest.mark.thorough
 def test_after_can_be_repeated_once_new_machines_have_joined(lab):
     begin(lab, destroyed=cut_power(lab, *PAIR), accepted=WITHOUT_API)
     lab.finish()

@@ -45,7 +45,9 @@ def record_sightings(attempt: Attempt, observation: Observation, *, is_accepted:
         # The database of a server that takes part again is compared, unless it is declared off.
         returned = {state.name for state in survivors.list_survivors(observation)}
         returned -= attempt.database_indexes.keys()
-    now = max((state.clock for state in observation.servers), default=0)
+    # An agent can see the lost servers while no server can be read.
+    observers = observation.servers or list(observation.nodes.values())
+    now = max((state.clock for state in observers), default=0)
     for name in running | returned:
         accepted_at = attempt.accepted_sightings.get(name, 0)
         attempt.sightings[name] = max(now, attempt.sightings.get(name, 0), accepted_at + 1)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.operations.restore import sightings
 from rke2_acceptance.operations.restore.attempt import Attempt
 from rke2_acceptance.operations.restore.decision import choose_next
@@ -72,3 +73,12 @@ def test_a_later_restore_inherits_what_its_data_lacks(fields, last_write, is_inh
     earlier = Attempt(id="one", digest="same", sightings={"b": 1000})
     sightings.inherit_sightings(attempt, [earlier], last_write)
     assert bool(attempt.unaccepted_sightings) is is_inherited
+
+
+def test_a_sighting_is_inherited_although_only_an_agent_could_be_read():
+    agent = replace(SURVIVOR, node=replace(SURVIVOR.node, role=Role.WORKER))
+    earlier = build_attempt(digest="same")
+    sightings.record_sightings(earlier, observe(agent, answering={"b": "a"}), is_accepted=False)
+    attempt = build_attempt(id="two", digest="other")
+    sightings.inherit_sightings(attempt, [earlier], last_write=999)
+    assert attempt.unaccepted_sightings == ["b"]

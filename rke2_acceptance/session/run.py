@@ -230,7 +230,9 @@ class Run(RunState):
             self._report_changed_code(attempt)
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
-        if attempt.has_started_drill and record.verdict is not Verdict.PASS:
+        # A user's drill can be refused on one node after it has disrupted another.
+        has_caused_fault = self.drill_activity and self.drill_activity.has_confirmed_fault
+        if (attempt.has_started_drill or has_caused_fault) and record.verdict is not Verdict.PASS:
             self.failed_drill = self.failed_drill or record
         if record.verdict.supersedes_earlier and not attempt.gate.is_custom:
             self._facts[attempt.key] = record.facts

@@ -3,13 +3,16 @@
 from dataclasses import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import Phase, get_gate
+from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.order.admission import require_no_earlier_failure
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, SkippedError
+from rke2_acceptance.session.run import Run
 from selftests.passed import pass_all_before
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite, verdicts
@@ -88,6 +91,17 @@ SKIP = SkippedError("skipped", allowed=True)
 def test_a_drill_that_is_refused_or_skips_itself_has_not_started(fields, has_started):
     attempt = GateAttempt(CUSTOM_DRILL, None, "key", datetime.now(UTC), drill_admitted=True)
     assert replace(attempt, **fields).has_started_drill is has_started
+
+
+@pytest.mark.parametrize("has_confirmed_fault", [False, True])
+def test_a_refused_drill_blocks_the_next_only_if_it_has_caused_a_fault(has_confirmed_fault):
+    attempt = GateAttempt(CUSTOM_DRILL, None, "key", datetime.now(UTC), drill_admitted=True)
+    attempt.not_run = NotRunError(Verdict.BLOCKED, "the second node is the only server")
+    activity = DrillActivity(is_repeat=False, has_confirmed_fault=has_confirmed_fault)
+    run = MagicMock(failed_drill=None, drill_activity=activity)
+    run.recorder.record.return_value.verdict = Verdict.BLOCKED
+    Run.finish_gate(run, attempt)
+    assert bool(run.failed_drill) is has_confirmed_fault
 
 
 @pytest.mark.thorough

@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.cluster.queries.requests import HostCommand
-from rke2_acceptance.drills.plan import PlannedRequests
+from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.session.commands.dry_run import PlanSection
 from rke2_acceptance.session.commands.plan_summary import format_summary
@@ -33,8 +33,19 @@ def test_changes_on_several_hosts_are_merged_only_if_each_host_keeps_its_order()
     entries = [PlannedRequests((HostCommand(host, title, 1),), title) for title, host in steps]
     section = PlanSection(get_gate("C.6"), "C.6", entries=entries)
     assert list(format_summary(runbook_cluster(), [section]))[1:] == [
-        "  changes   on a, b: stop, wipe; on a: stop",
+        "  changes   on a, b, one after the other: stop, wipe; on a: stop",
         "Point of no return: none.",
+    ]
+
+
+def test_overlapping_faults_are_not_shown_as_consecutive_and_a_note_is_shown_once():
+    steps = [("stop", "a"), ("stop", "b"), ("start", "a"), ("start", "b")]
+    entries = [PlannedRequests((HostCommand(host, title, 1),), title) for title, host in steps]
+    entries += [PlanNote("no API outage", outage=True)] * 2
+    section = PlanSection(get_gate("C.6"), "C.6", entries=entries)
+    assert list(format_summary(runbook_cluster(), [section]))[1:-1] == [
+        "  changes   on a, b: stop, start",
+        "  expected  no API outage (2 times)",
     ]
 
 

@@ -6,8 +6,9 @@ It has what a person needs to know before authorizing the run, and omits the com
 from __future__ import annotations
 
 import re
+from collections import Counter
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import groupby, pairwise
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.milestones import LOCKING, RESET
@@ -38,10 +39,10 @@ _Row = tuple[str, str]
 
 @dataclass(slots=True)
 class _Change:
-    """A kind of change, and the hosts on which it is made."""
+    """A kind of change, and the hosts on which it is made, each with its position in the plan."""
 
     title: str
-    hosts: list[str]
+    hosts: dict[str, int]
 
 
 def format_summary(cluster: Cluster, sections: Sequence[PlanSection]) -> Iterator[str]:
@@ -99,11 +100,11 @@ def _summarize_section(cluster: Cluster, section: PlanSection) -> Iterator[_Row]
             text = f"only if {condition}: {text}"
         yield _NO_RETURN_LABEL if is_final else label, text
         label = "then"
-    for note in notes:
+    for note, count in Counter(notes).items():
         if note.text.startswith(_NO_UNDO_PREFIX):
             yield "no undo", note.text.removeprefix(_NO_UNDO_PREFIX)
         elif note.outage:
-            yield "expected", note.text
+            yield "expected", note.text if count == 1 else f"{note.text} ({count} times)"
     yield from undos
     yield from _describe_timers(cluster, section)
     if not section.is_complete:
@@ -130,26 +131,33 @@ def _mark_irreversible_changes(section: PlanSection) -> Iterator[tuple[bool, Pla
 def _describe_changes(cluster: Cluster, entries: Iterable[PlannedRequests]) -> str:
     """Return the changes in order, such as `on a: stop, start; on b, c: remove the database`."""
     changes: list[_Change] = []
-    for entry in entries:
+    for position, entry in enumerate(entries):
         title = _RESET_TITLE if entry.change == RESET else str(entry.change)
         for host in _list_hosts(entry):
-            _add_change(changes, shorten(title, _MAX_TITLE_LENGTH), host)
-    groups = groupby(changes, key=lambda change: _format_hosts(cluster, change.hosts))
-    return "; ".join(
-        f"on {hosts}: {', '.join(change.title for change in group)}" for hosts, group in groups
-    )
+            _add_change(changes, shorten(title, _MAX_TITLE_LENGTH), host, position)
+    groups = groupby(changes, key=lambda change: _format_hosts(cluster, list(change.hosts)))
+    return "; ".join(_describe_group(hosts, list(group)) for hosts, group in groups)
 
 
-def _add_change(changes: list[_Change], title: str, host: str) -> None:
+def _describe_group(hosts: str, changes: Sequence[_Change]) -> str:
+    """Describe changes on the same hosts, and say if each host is finished before the next."""
+    starts = changes[0].hosts
+    ends = changes[-1].hosts
+    is_consecutive = all(ends[host] < starts[next_host] for host, next_host in pairwise(starts))
+    if is_consecutive and len(starts) > 1 and len(changes) > 1:
+        hosts += ", one after the other"
+    return f"on {hosts}: {', '.join(change.title for change in changes)}"
+
+
+def _add_change(changes: list[_Change], title: str, host: str, position: int) -> None:
     """Append the change, or add its host to an equal one if that keeps the order on this host."""
     for earlier in reversed(changes):
         if earlier.title == title:
-            if host not in earlier.hosts:
-                earlier.hosts.append(host)
+            earlier.hosts.setdefault(host, position)
             return
         if host in earlier.hosts:
             break
-    changes.append(_Change(title, [host]))
+    changes.append(_Change(title, {host: position}))
 
 
 def _describe_timers(cluster: Cluster, section: PlanSection) -> Iterator[_Row]:

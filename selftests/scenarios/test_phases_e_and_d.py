@@ -113,7 +113,9 @@ def test_temporary_namespaces_are_removed_whatever_the_verdict(path, before):
 @parametrize_scenarios("acceptance")
 def test_the_namespaces_of_the_connectivity_test_are_removed(path, before):
     reports = before(Phase.D2)
-    replay_and_compare(reports, path, ids(phase_d2.CILIUM_GATES))
+    run = replay_and_compare(reports, path, ids(phase_d2.CILIUM_GATES))
+    if path.stem == "connectivity-of-somebody-else":
+        assert "kubectl delete namespace cilium-test-1" in run.console
     assert steps(reports, "remove Namespace") == (
         TEST_NAMESPACES if path.stem in SCENARIOS_WITH_NAMESPACES else set()
     )

@@ -85,6 +85,7 @@ TIMEOUT_STATUS: Final = 124
 
 KILLED_STATUS: Final = 137
 """The exit status after SIGKILL, which `timeout` also sends if SIGTERM is ignored."""
+_FILTER_CAUSE: Final = "something filters the connectivity tests"
 _NO_POLICIES_TEST: Final = "no-policies"
 """The test that runs without network policies. Others may expect a connection to fail."""
 
@@ -255,7 +256,7 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
         message = "not started: another connectivity test is running, or left its policies behind"
         details = [f"{excerpt(name)} already exists" for name in names]
         hint = Fix(f"if none is running: kubectl delete namespace {' '.join(names)}")
-        raise InconclusiveError(Finding(message, details=details, hint=hint))
+        raise InconclusiveError(Finding(message, details=details, hint=hint, cause=message))
     sandbox.adopt_namespaces(TEST_COMMAND, TEST_NAMESPACE_PREFIX, within=request.limit)
     sandbox.log(step, state="sending", host=request.host, command=request.command)
     result = follow(
@@ -347,17 +348,20 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
             hint = "check their times in the evidence; if they predate the test, run it again"
         yield Finding(f"{failed} of {tests} connectivity tests failed", details=details, hint=hint)
     if not tests:
-        yield _build_finding("the connectivity test ran no test at all: something filters them")
+        message = "the connectivity test ran no test at all: something filters them"
+        yield _build_finding(message, cause=_FILTER_CAUSE)
     if report.single_node:
         message = "the connectivity test sees a single node, and tests no traffic between nodes"
         yield Finding(message, hint=Diagnose("kubectl get nodes"))
     if filtered := [name for name, reason in report.skipped.items() if "by user" in reason]:
         names = format_first_names(map(excerpt, filtered), _MAX_LISTED_NAMES)
-        yield Finding(f"a filter left out tests: {names}", hint="run it without --test")
+        message = f"a filter left out tests: {names}"
+        yield Finding(message, hint="run it without --test", cause=_FILTER_CAUSE)
     if _NO_POLICIES_TEST in report.skipped:
         yield _build_finding(
             f"the test {_NO_POLICIES_TEST} was skipped: "
-            f"{excerpt(report.skipped[_NO_POLICIES_TEST])}"
+            f"{excerpt(report.skipped[_NO_POLICIES_TEST])}",
+            cause=_FILTER_CAUSE if _NO_POLICIES_TEST in filtered else "",
         )
 
 

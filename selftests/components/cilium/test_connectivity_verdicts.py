@@ -160,3 +160,11 @@ def test_the_record_has_every_test():
     assert summarize_connectivity_test(ConnectivityReport(rc=124, tests=("a",)))["tests"] == {
         "a": "no report"
     }
+
+
+def test_a_filter_is_a_cause_of_its_own():
+    report = replace(
+        GOOD, totals=(Totals(0, 0, 0, 115, 0),), skipped={NO_POLICIES: "skipped by user"}
+    )
+    causes = {finding.cause for finding in check_connectivity_passed(report)}
+    assert causes == {"something filters the connectivity tests"}

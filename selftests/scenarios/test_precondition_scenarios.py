@@ -24,6 +24,8 @@ def test_scenario(path, tmp_path):
     result = replay(tmp_path, path, "", f"--gate={','.join(REPLAYED)}")
     compare(result, lambda key: expected(scenario, key))
     assert set(result.verdicts) == set(REPLAYED)
+    if path.stem == "cannot-be-asked":
+        assert "look for a syntax error" in result.console
 
 
 @pytest.mark.parametrize("path", cases(sorted(SNAPSHOTS.glob("*.yaml"))))

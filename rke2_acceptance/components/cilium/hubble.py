@@ -94,6 +94,9 @@ def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:
             require_executed(replace(output, request=forward, rc=127))
         message = "`cilium hubble port-forward` cannot reach hubble-relay"
         hint = "kubectl -n kube-system get pods -l k8s-app=hubble-relay"
+        if "is forbidden" in output.stderr_text:
+            message = "the API forbids the port-forward to hubble-relay"
+            hint = "kubectl -n kube-system auth can-i create pods --subresource=portforward"
         finding = Finding(
             message,
             where=request.host,

@@ -77,6 +77,7 @@ NOT_READY_TAINTS: Final = (
 _TIMESTAMP_RESOLUTION_SECONDS: Final = 1.0
 _MAX_TEXT_LENGTH: Final = 80
 _RKE2_UNIT_GLOB: Final = "'rke2-*'"
+_RUNTIME_ERRORS: Final = ("PLEG is not healthy", "container runtime is down")
 _CILIUM_AGENT_HINT: Final = Diagnose(
     "check its Cilium agent: kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
 )
@@ -340,7 +341,8 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         )
     elif state.status != "True":
         detail = sanitize(f"{state.status}, {state.reason}: {state.message}", 2 * _MAX_TEXT_LENGTH)
-        hint = kubelet_hint if state.status == "Unknown" else network_hint
+        is_runtime_fault = any(error in detail for error in _RUNTIME_ERRORS)
+        hint = kubelet_hint if state.status == "Unknown" or is_runtime_fault else network_hint
         yield build_finding(
             f"{name} is not Ready since {_format_time(state.since)}", details=[detail], hint=hint
         )

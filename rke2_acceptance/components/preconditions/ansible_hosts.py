@@ -317,7 +317,10 @@ def _read_rendered_inventory(
     if listed.rc:
         message = f"ansible-inventory exited with status {listed.rc}"
         hint = f"ansible-inventory -i {quote_path(path)} --list"
-        details = ["a vault needs ANSIBLE_VAULT_PASSWORD_FILE"]
+        details = [
+            "its error is not shown, because it may quote a secret",
+            "look for a syntax error, or a vault without ANSIBLE_VAULT_PASSWORD_FILE",
+        ]
         raise InconclusiveError(
             Finding(message, where=WORKSTATION, hint=Diagnose(hint), details=details)
         )

@@ -305,7 +305,9 @@ def check_checkout_clean_and_reviewed(checkout: Checkout | NoCheckout | Unknown)
     if checkout.reviewed is False:
         findings.append(
             location.build_finding(
-                f"{prefix}, not on origin/main as last fetched", Fix("fetch origin")
+                f"{prefix}, not on origin/main as last fetched",
+                Fix("fetch origin"),
+                "if a fetch does not help, have the commit merged, or check out origin/main",
             )
         )
     if not isinstance(checkout.changes, Unknown) and checkout.changes:

@@ -84,6 +84,7 @@ OTHER_CLAIM = {"claimRef": {"name": "x", "namespace": "x", "uid": "another"}}
         (CephApi(mounts="tmpfs /mnt/data tmpfs rw 0 0\n"), "b", "FAIL", "has `tmpfs` mounted"),
         (CephApi(mounts=""), "b", "UNKNOWN", "cannot read the pod's mounts"),
         (CephApi(loses_marker=True), "c", "FAIL", "read nothing"),
+        (CephApi(loses_marker=True), "c", "FAIL", "logs -l component=nodeplugin"),
         (CephApi(undeletable=("/pods/",)), "c", "UNKNOWN", "was deleted but still exists"),
         (CephApi(rbd_status=1), "d", "UNKNOWN", "couldn't connect"),
         (CephApi(undeletable=("/persistentvolumeclaims/",)), "d", "UNKNOWN", "still exists"),

@@ -219,3 +219,9 @@ def test_flows_of_a_namespace():
     (request,) = Hubble.namespace_flows.first_requests(CLUSTER, "n", 12.5)
     assert isinstance(request, HostCommand)
     assert "observe --since 12.5s --namespace n -o jsonpb --server" in request.command
+
+
+def test_a_forbidden_port_forward_is_not_blamed_on_the_relay():
+    stderr = "error upgrading connection: pods is forbidden"
+    with pytest.raises(InconclusiveError, match="auth can-i create pods"):
+        hubble(rc=PORT_FORWARD_FAILED_STATUS, stderr=stderr).recent_flows()

@@ -141,3 +141,11 @@ def becomes_ready(world, when):
         world.ready(WORKER, "True" if ready else "False", at(when) if ready else LONG_AGO)
 
     world.happens = happens
+
+
+@pytest.mark.parametrize("message", ["PLEG is not healthy", "container runtime is down"])
+def test_a_container_runtime_fault_is_not_blamed_on_cilium(world, message):
+    world.ready(WORKER, "False", at(-3600))
+    world.nodes[WORKER]["status"]["conditions"][0]["message"] = message
+    outcome = run_gate(world, "D.5", WORKER).expect("FAIL", "journalctl")
+    assert "Cilium" not in outcome.text

@@ -60,6 +60,7 @@ def unknown_commit(name, kind="commit"):
         (CONTAINS, unknown_commit("HEAD"), "UNKNOWN", "this is inconclusive"),
         (CONTAINS, Reply(rc=128, stderr="error: short object ID is ambiguous\n"), "UNKNOWN", ""),
         (REVIEWED, Reply(rc=1), "FAIL", "not on origin/main as last fetched"),
+        (REVIEWED, Reply(rc=1), "FAIL", "have the commit merged"),
         (REVIEWED, unknown_commit("refs/remotes/origin/main"), "UNKNOWN", "fetch origin"),
         (CHANGES, Reply(" M ansible/x.yml\n?? notes\n"), "FAIL", "`M ansible/x.yml`; `?? notes`"),
         (CHANGES, Reply("nothing to commit, working tree clean\n"), "UNKNOWN", ""),

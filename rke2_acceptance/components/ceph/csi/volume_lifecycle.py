@@ -50,6 +50,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.storage import Claim
     from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
+_NODE_PLUGIN_HINT: Final = Diagnose(
+    "kubectl -n kube-system logs -l component=nodeplugin -c csi-rbdplugin"
+)
 _MOUNT_PATH: Final = "/mnt/data"
 _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
 _RBD_DEVICE: Final = re.compile(r"/dev/(?:rbd|nbd)\d+")
@@ -133,12 +136,11 @@ def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Finding
     ]
     if not failures or any(warning.startswith(_POST_MOUNT_EVENTS) for warning in warnings):
         return ()
-    hint = "kubectl -n kube-system logs -l component=nodeplugin -c csi-rbdplugin"
     return (
         Finding(
             "the pod is not running because its volume is not mounted",
             details=failures[-1:],
-            hint=Diagnose(hint),
+            hint=_NODE_PLUGIN_HINT,
         ),
     )
 
@@ -157,7 +159,8 @@ def _check_marker_content(result: ExecOutput, marker: str, pod: ExecTarget) -> F
         return ()
     observed = f"{pod} read {excerpt(result.stdout)} (rc {result.rc}, {excerpt(result.stderr)})"
     details = [observed, f"expected {excerpt(marker)}"]
-    return (Finding("the volume does not contain what was written to it", details=details),)
+    message = "the volume does not contain what was written to it"
+    return (Finding(message, details=details, hint=_NODE_PLUGIN_HINT),)
 
 
 class ProvisionedVolume(NamedTuple):

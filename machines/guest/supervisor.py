@@ -162,6 +162,8 @@ def call_supervisor(
         SupervisorError: The status was not 200.
     """
     context = ssl.create_default_context(cafile=str(ca_file or TLS / "server-ca.crt"))
+    # Since 3.13, Python demands extensions of a certificate that Go does not.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     connection = _create_connection(server, context, timeout)
     try:
         payload = None if body is None else json.dumps(body)

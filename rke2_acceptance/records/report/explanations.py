@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.explanations import Explanation
     from rke2_acceptance.records.applylog.record import GateRecord
 
-NO_SUSPECT: Final = "none was found; the evidence below may not show the cause"
+NO_SUSPECT: Final = "none was found; what follows may not show the cause"
 _MAX_QUOTES: Final = 3
 _MAX_NAMES: Final = 3
 _MAX_OBJECTS: Final = 2

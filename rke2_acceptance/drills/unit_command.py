@@ -13,10 +13,10 @@ from typing import Final
 RUNTIME_DIRECTORY: Final = "/run/rke2-acceptance"
 
 # Some versions also print a line break as it is, which garbles `systemctl list-units`.
-# dash expands `~` only if `HOME` is set, which the file does.
-_UNSAFE_CHARACTER: Final = re.compile(r"[$;~\n]")
-# Unlike sudo, systemd does not set these for root, so `$HOME/cache` would mean `/cache`.
-_ENVIRONMENT: Final = "export HOME=/root USER=root LOGNAME=root"
+_UNSAFE_CHARACTER: Final = re.compile(r"[$;\n]")
+# Unlike sudo, systemd does not set these for root, so `$HOME/cache` would mean `/cache`, and
+# kubectl would not find root's kubeconfig.
+_ENVIRONMENT: Final = "-E HOME=/root -E USER=root -E LOGNAME=root"
 
 
 def needs_command_file(argv: str) -> bool:
@@ -39,15 +39,12 @@ def format_systemd_run(unit: str, options: str, argv: str, *, is_retried: bool =
         is_retried: Whether systemd repeats a failed command. Its file then stays until it has
             succeeded. Any other file removes itself as soon as the unit starts.
     """
-    start = f"sudo -n systemd-run --quiet {options} --"
+    start = f"sudo -n systemd-run --quiet {options} {_ENVIRONMENT} --"
     if not needs_command_file(argv):
         return f"{start} {argv}"
     path = _get_file_path(unit)
     remove = f"rm -f {path}"
-    if is_retried:
-        script = f"{_ENVIRONMENT}; {argv} && {remove}"
-    else:
-        script = f"{_ENVIRONMENT}; {remove}; {argv}"
+    script = f"{argv} && {remove}" if is_retried else f"{remove}; {argv}"
     # The text is an argument, because a dropped connection could cut standard input short.
     store = f'umask 077; mkdir -p {RUNTIME_DIRECTORY} && printf %s "$1" >{path}'
     return f"sudo -n sh -c '{store}' sh {shlex.quote(script)} && {start} /bin/sh {path}"

@@ -1,7 +1,6 @@
 """The shell receives a fault and an undo as they were written, although systemd expands `$`."""
 
 import asyncio
-import os
 import re
 import shlex
 import subprocess
@@ -70,12 +69,11 @@ def test_systemd_gets_no_character_that_it_could_change(script):
         assert set("$;\n").isdisjoint(line.partition("systemd-run")[2])
 
 
-def test_a_tilde_is_expanded_although_systemd_sets_no_home(tmp_path):
-    line = format_fault("echo ~").replace(RUNTIME_DIRECTORY, str(tmp_path))
-    store, _, start = line.rpartition("sudo -n systemd-run ")
-    script = store.removeprefix("sudo -n ") + start.partition(" -- ")[2]
-    output = subprocess.check_output(["/bin/sh", "-c", script], env={"PATH": os.defpath}, text=True)
-    assert output == "/root\n"
+@pytest.mark.parametrize("script", ["kubectl uncordon worker", "echo ~", "echo $HOME"])
+def test_every_unit_gets_the_home_of_root(script):
+    for line in (format_fault(script), build_undo(script).arm_request.command):
+        options = line.partition("systemd-run")[2].partition(" -- ")[0]
+        assert "-E HOME=/root" in options
 
 
 @pytest.mark.parametrize("prefix", ["sudo -n ", ""])

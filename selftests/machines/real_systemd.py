@@ -19,6 +19,7 @@ SCRIPTS = {
     "arguments": 'echo "$0 $# [$1]"; set -- first; echo $1',
     "process": "test \"$$\" = \"$(sh -c 'echo $PPID')\" && echo same; echo '$$ $$$$'",
     "home": 'echo "$HOME/x $USER"',
+    "environment": "printenv HOME USER LOGNAME && echo ~",
     "specifiers": "echo %n %% %h 100%",
     "quotes": "printf '%s|' \"it's\" 'a \"b\"' 'back\\slash' é",
     "semicolon": "echo one; echo two \\;",

@@ -130,7 +130,8 @@ def test_each_timer_waits_for_the_allowed_outage_and_is_then_retried(servers):
         assert servers.commands[f"arm {host}"].command == (
             f"sudo -n systemd-run --quiet --unit={TIMER} --on-active=1000s "
             "--timer-property=AccuracySec=1s --property=Type=oneshot "
-            "--property=Restart=on-failure --property=RestartSec=50s -- "
+            "--property=Restart=on-failure --property=RestartSec=50s "
+            "-E HOME=/root -E USER=root -E LOGNAME=root -- "
             f"/bin/sh -c '{SEAL} late {RUN} {wetopi().node(CP01).address}'"
         )
 

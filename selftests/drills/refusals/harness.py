@@ -203,7 +203,7 @@ class Hosts(World):
             argv = started[2]
             if argv.endswith(f"/{started[1]}.sh"):
                 # The file's text is the argument after `sudo -n sh -c STORE sh`.
-                argv = shlex.split(command)[6].split("; ", 2)[-1]
+                argv = shlex.split(command)[6].split("; ", 1)[-1]
             self.add_event("arm" if is_timer else argv.splitlines()[0])
             return Reply()
         words = command.removeprefix("sudo -n ").replace("'", "").split()

@@ -354,7 +354,8 @@ def _report_job_failure(call: Invocation, name: str, reason: str) -> int:
 async def systemd_run(call: Invocation) -> int:
     """Simulate `systemd-run [-q] [--no-block] --unit=NAME [--on-active=T] [-p K=V…] -- ARGV…`."""
     flags = "-q|--quiet --no-block -G|--collect"
-    value_options = "-u|--unit -p|--property|--timer-property --on-active"
+    # The suite uses `-E` only for root's variables, which every simulated unit has.
+    value_options = "-u|--unit -p|--property|--timer-property --on-active -E"
     options = call.parse_options(
         flags, value_options, UNRECOGNIZED_OPTION_TEMPLATE, stop_at_first=True
     )

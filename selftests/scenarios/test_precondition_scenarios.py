@@ -26,6 +26,8 @@ def test_scenario(path, tmp_path):
     assert set(result.verdicts) == set(REPLAYED)
     if path.stem == "cannot-be-asked":
         assert "look for a syntax error" in result.console
+        assert "the file all.yml could not be parsed" in result.console
+        assert "fetch origin" not in result.console
 
 
 @pytest.mark.parametrize("path", cases(sorted(SNAPSHOTS.glob("*.yaml"))))

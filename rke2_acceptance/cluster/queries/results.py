@@ -67,6 +67,7 @@ _SUDO_REFUSED_PATTERN = re.compile(
 _PROGRAM_PATTERN = re.compile(
     r"(?>sudo -n |env |\w+=\S* )*+(?:\S*/)?(?!timeout|sh )([\w-]+)(?: [^;&|]*)?"
 )
+_CAT_PATTERN = re.compile(r"(?:sudo -n )?cat \S*/([\w.-]+)")
 _NOISE_PATTERN = re.compile(
     r'^(?:\{"level":|[EWI]\d{4} |command terminated with exit code|Defaulted container )'
 )
@@ -333,10 +334,17 @@ def parse_stdout(output: CommandResult, parse: Callable[[str], T], *, quote: boo
         detail = f"printed unexpected output: {error}{quotation}"
         raise _inconclusive_error(
             output,
-            f"the output of {_get_program_name(output)} could not be parsed",
+            f"{_describe_output(output)} could not be parsed",
             detail,
             build_rerun_hint(output.request) if quote else _SEE_EVIDENCE,
         ) from None
+
+
+def _describe_output(output: CommandResult) -> str:
+    """Return the name of the file that a command printed, or else `the output of PROGRAM`."""
+    if match := _CAT_PATTERN.fullmatch(output.request.command):
+        return f"the file {match[1]}"
+    return f"the output of {_get_program_name(output)}"
 
 
 def _get_program_name(output: CommandResult) -> str:

@@ -216,7 +216,7 @@ def _describe_failure(error: str, cluster: Cluster) -> Finding:
     else:
         cause, hint = "", Diagnose(logs)
     message = f"the repository's connection is Failed{cause}"
-    return Finding(message, details=[quote_error(error)], hint=hint)
+    return Finding(message, details=[quote_error(error)] if error else [], hint=hint)
 
 
 def _check_connection(connection: RepositoryConnection, cluster: Cluster) -> Iterator[Finding]:
@@ -249,7 +249,7 @@ def _check_connection_is_recent(
         message = f"the repository's connection is {excerpt(state.status)}"
         yield Finding(
             message,
-            details=[quote_error(state.message)],
+            details=[quote_error(state.message)] if state.message else [],
             hint=Diagnose(f"{logs}/argocd-repo-server"),
         )
     elif (attempted_at := json_models.parse_optional_time(state.attempted_at)) is None:

@@ -329,9 +329,8 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         format_unit_hint(heartbeat.name, _RKE2_UNIT_GLOB),
     )
     build_finding = partial(Finding, where=name, hint=kubelet_hint)
-    network_hint = (
-        _CILIUM_AGENT_HINT if heartbeat.runs_cilium else Diagnose(f"kubectl describe node {name}")
-    )
+    node_hint = Diagnose(f"kubectl describe node {name}")
+    network_hint = _CILIUM_AGENT_HINT if heartbeat.runs_cilium else node_hint
     if node is None:
         yield build_finding(f"{name} is not registered")
     elif (state := node.get_condition("Ready")) is None:
@@ -355,7 +354,7 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         yield build_finding(
             observed,
             details=[f"it reports Ready since {_format_time(state.since)}"],
-            hint=network_hint,
+            hint=network_hint if taint.key == CILIUM_NOT_READY_TAINT else node_hint,
         )
     elif heartbeat.lease_renewed_at is None:
         yield build_finding(f"{name} reports Ready, but its kubelet has never renewed a Lease")

@@ -180,7 +180,7 @@ def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Chec
         contains_commit=Unknown(missing_setting)
         if location.commit == "HEAD"
         else value_or_unknown(read_contains),
-        reviewed=value_or_unknown(lambda: _is_reviewed(location, reviewed, shallow)),
+        reviewed=value_or_unknown(lambda: _is_reviewed(location, reviewed, shallow, status)),
         changes=value_or_unknown(
             lambda: _list_uncommitted_changes(location, inside, status, hidden)
         ),
@@ -211,9 +211,13 @@ def _contains_commit(
     return _is_ancestor(location, ancestry, shallow)
 
 
-def _is_reviewed(location: CheckoutLocation, ancestry: Result, shallow: Result) -> bool:
+def _is_reviewed(
+    location: CheckoutLocation, ancestry: Result, shallow: Result, status: Result
+) -> bool:
     """Return whether Git's results show that HEAD is in the history of origin/main."""
     if missing := _find_unknown_revision(require_executed(ancestry)):
+        # A fetch does not repair a checkout that Git cannot read.
+        require_success(status)
         raise InconclusiveError(
             location.build_finding(f"the checkout has no {excerpt(missing)}", Fix("fetch origin"))
         )

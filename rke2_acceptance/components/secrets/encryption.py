@@ -25,6 +25,7 @@ from rke2_acceptance.cluster.queries.findings import (
     format_findings,
 )
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.kube import kubectl as kube
 from rke2_acceptance.cluster.queries.kube.nodes import (
@@ -40,6 +41,7 @@ from rke2_acceptance.cluster.queries.results import (
     parse_stdout,
     require_executed,
     require_success,
+    stderr_reason,
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -71,7 +73,7 @@ _STATUS_TEXT_PATTERN = re.compile(
 _KEY_LINE = re.compile(r" *(?P<active>\*)? +(?P<type>[^\s*]\S*) +(?P<name>\S+) *")
 # These are the supervisor's HTTP 500 and a port that does not accept connections yet.
 _SERVER_STARTING_PATTERN = re.compile(
-    r"see server log for details: (?!not authorized)|failed to get CA certs: .*refused"
+    r"see server log for details: |failed to get CA certs: .*refused"
     r"|runtime core not ready"
 )
 
@@ -155,6 +157,15 @@ def _read_status(result: Result) -> EncryptionStatus | Unknown:
     """Parse one server's status, or return `ServerStarting` or `Unknown` if that fails."""
     if isinstance(output := value_or_unknown(lambda: require_executed(result)), Unknown):
         return output
+    if output.rc != 0 and "not authorized" in output.stderr_text:
+        host = output.request.host
+        finding = Finding(
+            "rke2-server rejects the token that `rke2 secrets-encrypt status` sends",
+            where=host,
+            details=[stderr_reason(output)],
+            hint=format_unit_hint(host, "rke2-server"),
+        )
+        return Unknown(finding)
     try:
         return parse_stdout(require_success(output), parse_encryption_status)
     except InconclusiveError as error:

@@ -204,8 +204,8 @@ def _check_installed_script(
             f"although the API is "
             f"ready"
         )
-        likely_cause = "it cannot read the key, or the supervisor port is closed"
-        yield Finding(observed, details=[f"{path} printed {stderr_reason(run)}", likely_cause])
+        causes = "possible causes include an unreadable key and a closed supervisor port"
+        yield Finding(observed, details=[f"{path} printed {stderr_reason(run)}", causes])
     elif run.rc == 0 and not readyz.ready:
         yield f"{path} exits 0 although the local /readyz is not ok"
 

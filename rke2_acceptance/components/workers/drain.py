@@ -298,7 +298,7 @@ def _list_drain_blockers(
     for pod in remaining_pods:
         if (pod.namespace, pod.name) in blocked:
             pods_by_reason.setdefault(_describe_blocking_budgets(pod, budgets), []).append(pod)
-    hint = Diagnose("ask the owner to change the budget or the replicas: kubectl get pdb -A")
+    hint = Diagnose("ask the owner of these pods how to allow their eviction: kubectl get pdb -A")
     for reason, pods in pods_by_reason.items():
         observed = f"a disruption budget blocks evictions from {node.name}"
         yield Finding(

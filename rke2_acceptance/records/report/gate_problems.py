@@ -140,7 +140,7 @@ def _list_explained(explanation: Any) -> list[str]:
 
 
 def _split_record(record: GateRecord, index: int, names: Mapping[str, str]) -> dict[str, _Part]:
-    """Return a part for each finding. Those that nothing explains stay together on one card."""
+    """Return a part for each finding. Those that nothing explains usually share one card."""
     parts = {}
     remaining = {}
     for position, entry in enumerate(list_finding_entries(record)):
@@ -164,7 +164,26 @@ def _split_record(record: GateRecord, index: int, names: Mapping[str, str]) -> d
         ]
         found: dict[str, Any] = {**record.found, "findings": list(remaining.values())}
         rest = replace(record, found=found, facts={**record.facts, EXPLANATIONS: rows})
-    return parts | dict.fromkeys(remaining, _Part(record, rest, _get_stated_cause(rest)))
+    groups = _group_host_failures(remaining) if record.verdict is Verdict.UNKNOWN else [remaining]
+    for group in groups:
+        if len(groups) > 1:
+            found = {**record.found, "findings": list(group.values())}
+            rest = replace(rest, found=found)
+        parts |= dict.fromkeys(group, _Part(record, rest, _get_stated_cause(rest)))
+    return parts
+
+
+def _group_host_failures(entries: dict[str, Any]) -> list[dict[str, Any]]:
+    """Group the findings by code if each says why a host cannot be queried.
+
+    This keeps a refused login on one host from hiding the changed key of another.
+    """
+    if not all(entry.get("cause") and entry.get("where") for entry in entries.values()):
+        return [entries]
+    by_code: dict[str, dict[str, Any]] = {}
+    for key, entry in entries.items():
+        by_code.setdefault(str(entry.get("code", "")), {})[key] = entry
+    return list(by_code.values())
 
 
 def _get_stated_cause(record: GateRecord) -> str:

@@ -135,3 +135,9 @@ def test_invalid_base64_is_a_parse_error_that_quotes_no_value(value):
     with pytest.raises(ParseError) as raised:
         parse_secret_with({"password": value})
     assert str(value) not in str(raised.value)
+
+
+def test_an_empty_message_is_not_quoted():
+    with pytest.raises(InconclusiveError) as raised:
+        check_repositories([connection("Unknown")])
+    assert "nothing" not in str(raised.value)

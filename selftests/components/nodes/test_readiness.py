@@ -152,3 +152,15 @@ def test_a_cordoned_node_is_ready(world):
     world.taint(WORKER, {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"})
     assert run_gate(world, "D2.nodes").verdict == "PASS"
     assert run_gate(world, "D.6", WORKER).verdict == "FAIL"
+
+
+@pytest.mark.parametrize(
+    ("key", "hint"),
+    [
+        ("node.kubernetes.io/unreachable", "kubectl describe node"),
+        ("node.cilium.io/agent-not-ready", "Cilium agent"),
+    ],
+)
+def test_only_ciliums_own_taint_is_blamed_on_cilium(world, key, hint):
+    world.taint(WORKER, {"key": key, "effect": "NoExecute"})
+    run_gate(world, "D.5", WORKER).expect("FAIL", hint)

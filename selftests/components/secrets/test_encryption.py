@@ -256,3 +256,9 @@ def test_only_a_server_that_certainly_has_not_joined_is_pending(registered, unkn
     remaining, names = exclude_pending_servers(encryption, applied)
     assert names == pending
     assert remaining.statuses.keys() == set(CPS) - set(pending)
+
+
+def test_a_rejected_token_has_a_next_step():
+    reply = Reply(stderr="Error: see server log for details: not authorized\n", rc=1)
+    with pytest.raises(InconclusiveError, match="journalctl -u rke2-server"):
+        check_servers(rke_cp02=reply)

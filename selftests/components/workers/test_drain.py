@@ -230,6 +230,7 @@ def test_pod_with_two_budgets_fails_the_drain():
     blocker, summary = check_drain_succeeded(run(lines), NODE, [WEB], two)
     assert blocker.startswith("a disruption budget blocks evictions from rke-platform01 (several")
     assert "(default/web, default/b2)" in blocker
+    assert "replicas" not in blocker.hint
     assert "exited with status 1" in summary
 
 

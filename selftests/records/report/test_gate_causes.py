@@ -439,3 +439,23 @@ def test_a_setting_is_corrected_in_the_role_and_not_on_the_host(shared_lab):
     assert step == "set `cni` to `none`"
     start = Explanation("rke-cp03", fix=("Run `sudo systemctl start rke2-server`.",))
     assert refer_to_role(start, shared_lab.cluster) == start
+
+
+def test_hosts_share_a_card_only_if_their_logins_fail_in_the_same_way():
+    errors = (
+        ("rke-cp01", "login-refused", "it rejected the login"),
+        ("rke-cp02", "login-refused", "it rejected the login"),
+        ("rke-cp03", "", "its host key has changed"),
+    )
+    findings = [
+        {"observed": text, "where": host, "code": code, "cause": f"no SSH login on {host}"}
+        for host, code, text in errors
+    ]
+    record = create_record("B.3", {"findings": findings}, "UNKNOWN")
+    assert_each_has_a_card(build_problem_cards([record], LogState()), "rke-cp01", "rke-cp03")
+
+
+def test_two_unapplied_servers_are_not_called_one_node(run_gates):
+    (card,) = run_gates(("C.4",), {"applied-control-planes": 1})
+    assert "rke-cp02 and rke-cp03: RKE2 is not installed" in card.headline
+    assert "this node" not in get_text(card)

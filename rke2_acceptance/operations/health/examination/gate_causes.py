@@ -242,11 +242,11 @@ def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) ->
         observed += ", although the cluster has a Node of this name"
         hint = Diagnose("find out who removed RKE2, and whether the inventory has the right host")
     elif cluster.has(Part.RUNBOOK_SITE):
-        observed += ", so this node has not been applied yet"
+        observed += ", so its role has not been applied yet"
         playbook = "control-plane" if node.role is Role.CONTROL_PLANE else "workers'"
         hint = Fix(
-            f"Run the {playbook} playbook for it. If that has failed, read its output first. "
-            f"{_NO_HAND_EDITS}",
+            f"Run the {playbook} playbook for each node named above. If that has failed, "
+            f"read its output first. {_NO_HAND_EDITS}",
             Effect.STARTS,
         )
     return Finding(observed, where=node.name, code=Cause.RKE2_ABSENT, hint=hint)

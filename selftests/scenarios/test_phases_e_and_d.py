@@ -57,6 +57,9 @@ def test_cilium(path, before):
 
     run = replay_and_compare(before(Phase.E, cilium_status=1.5), path, PHASE_E_GATES, wanted=wanted)
     assert list(run.verdicts) == PHASE_E_GATES
+    if path.stem == "ops-half-provisioned":
+        assert "render hosts.json" in run.console
+        assert "each leftover file" in run.console
 
 
 def test_a_new_restore_blocks_phase_e_until_its_checks_are_repeated(before):
@@ -100,6 +103,8 @@ def test_temporary_namespaces_are_removed_whatever_the_verdict(path, before):
     run = replay_and_compare(reports, path, load_scenario(path).expect or GATES_WITH_PODS)
     created = steps(reports, "make Namespace")
     assert created, run.console
+    if path.stem == "answered-wrongly":
+        assert "kubectl describe nodes" in run.console
     assert steps(reports, "remove Namespace") == (set() if removal_fails else created)
     if removal_fails:
         assert all(f"kubectl delete namespace {name}" in run.console for name in created)
@@ -114,6 +119,8 @@ def test_temporary_namespaces_are_removed_whatever_the_verdict(path, before):
 def test_the_namespaces_of_the_connectivity_test_are_removed(path, before):
     reports = before(Phase.D2)
     run = replay_and_compare(reports, path, ids(phase_d2.CILIUM_GATES))
+    if path.stem == "connectivity-unproved":
+        assert "have not joined" not in run.console
     if path.stem == "connectivity-of-somebody-else":
         assert "kubectl delete namespace cilium-test-1" in run.console
     assert steps(reports, "remove Namespace") == (

@@ -82,6 +82,10 @@ def test_ceph_network(path, passed, tmp_path):
     )
     for gate in gates:
         assert EXPECTED_SUMMARIES.get((path.stem, gate), "") in run.verdicts[gate][1]
+    if path.stem in {"each-its-own-fault", "other-ways"}:
+        assert "explains" not in run.console
+    if path.stem in {"leg-not-made", "leg-without-link"}:
+        assert ("bootstrap.yml run" in run.console) == (path.stem == "leg-not-made")
 
 
 @parametrize_scenarios("storage")

@@ -95,7 +95,7 @@ def test_the_bastion_is_provisioned(
     path = get_hosts_json_path(cluster)
     # testinfra does not expand `~`, and commands start in the home directory.
     hosts_json = get_host(cluster.admin_host).file(path.removeprefix("~/"))
-    fix = Fix("render it there or copy the workstation's over, and record which")
+    fix = Fix("render hosts.json there or copy the workstation's over, and record which")
 
     with soft_assertions() as softly:
         facts["hosts.json"] = {}

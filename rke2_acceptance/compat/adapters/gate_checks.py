@@ -285,7 +285,7 @@ def _check_hosts_json_exists(hosts_copy: HostsJsonCopy | None, cluster: Cluster)
     message = (
         f"hosts.json is a {excerpt(hosts_copy.kind)}" if hosts_copy else "hosts.json does not exist"
     )
-    hint = "render it there or copy the workstation's over, and record which"
+    hint = "render hosts.json there or copy the workstation's over, and record which"
     return (
         Finding(
             message,

@@ -276,7 +276,7 @@ def check_agent_on_every_node(status: CiliumStatusReport, cluster: Cluster) -> F
     agents, node_count = dict(status.pod_counts).get(AGENT_DAEMONSET), len(cluster.nodes)
     if agents is None or agents.desired >= node_count:
         return ()
-    message = f"Cilium has agents for {agents.desired} of {node_count} nodes: some have not joined"
+    message = f"Cilium has agents for {agents.desired} of {node_count} nodes in the inventory"
     return (Finding(message, hint=Diagnose("kubectl get nodes")),)
 
 
@@ -340,7 +340,7 @@ def check_cilium_deployments(
         counts = (status.pod_state or {}).get(name)
         if name == RELAY_DEPLOYMENT and name in disabled:
             values = "kubernetes/cilium/values.yaml" if is_runbook else "Cilium's Helm values"
-            values_hint = f"`hubble:` in {values}"
+            values_hint = f"check `hubble:` in {values}"
             yield (
                 name,
                 PermanentFinding(

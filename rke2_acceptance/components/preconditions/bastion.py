@@ -75,7 +75,7 @@ _EXIT_NOT_FOUND, _EXIT_TIMED_OUT = 127, 124
 
 _FILE_NOT_FOUND_LINE = re.compile(r"stat: cannot .*: No such file or directory")
 _STAT_HEADER_LINE = re.compile(rb"[0-7]{1,4} \S+ [a-z ]+\n")
-_COPY_AGAIN_HINT = Fix("copy it from cp01 again (runbook 0 item 9)")
+_COPY_AGAIN_HINT = Fix("copy the kubeconfig from cp01 again (runbook 0 item 9)")
 
 _TMP_DIRECTORY: Final = "/tmp"  # noqa: S108
 _STAT_LINE = re.compile(
@@ -410,7 +410,7 @@ def check_no_leftover_secret_files(
     paths_by_host: Mapping[str, tuple[str, ...] | Unknown],
 ) -> Findings:
     """Return a finding for each kubeconfig or snapshot that remains in a temporary directory."""
-    hint = "check that it was copied, then remove it: it gives full access to the cluster"
+    hint = "check that each leftover file was copied, then remove it: it gives full cluster access"
     findings = (
         Finding(f"{excerpt(path)} was left behind", where=host, hint=Fix(hint))
         for host, paths in paths_by_host.items()

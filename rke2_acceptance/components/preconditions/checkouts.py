@@ -161,7 +161,7 @@ def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Chec
     if require_executed(head).rc == _GIT_EXIT_FATAL and (
         match := _match_stderr_line(head, _NO_CHECKOUT_LINE)
     ):
-        hint = Fix(f"clone it to {location.path} (runbook 0 item 9)")
+        hint = Fix(f"clone the repository to {location.path} (runbook 0 item 9)")
         finding = Finding(
             "there is no checkout", where=location.host, hint=hint, details=[excerpt(match[0])]
         )

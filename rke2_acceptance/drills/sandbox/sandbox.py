@@ -97,7 +97,9 @@ def check_pods_on_platform_workers(pods: Mapping[str, Pod | None], cluster: Clus
     for name, state in pods.items():
         pod = f"pod {excerpt(name)}"
         if state is None or not state.node:
-            findings.append(_build_pod_finding(f"{pod} was not scheduled", state))
+            finding = _build_pod_finding(f"{pod} was not scheduled", state)
+            next_step = finding.hint or Diagnose("kubectl describe nodes")
+            findings.append(Finding(finding, hint=next_step))
         elif state.node not in workers:
             observed = (
                 f"{pod} was scheduled on {excerpt(state.node)}, which is not a platform worker"

@@ -34,6 +34,7 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
         (STAT_CHECK, Reply("rwx\n"), "UNKNOWN", ""),
         (STAT_CHECK, Reply(stderr="sudo: stat: command not found\n", rc=1), "UNKNOWN", ""),
         (RUN_CHECK, Reply(rc=1), "FAIL", "exits with status 1"),
+        (RUN_CHECK, Reply(rc=1), "FAIL", "possible causes include"),
         (RUN_CHECK, Reply(stderr="curl: command not found\n", rc=127), "FAIL", "status 127"),
         (RUN_CHECK, Reply(stderr="sudo: a password is required\n", rc=1), "UNKNOWN", ""),
         (RUN_CHECK, Reply(silent="rke-cp02: no answer within 15 s"), "UNKNOWN", ""),

@@ -185,10 +185,14 @@ def check_gateway_routes(
     for monitor in ceph.monitors:
         problems += _check_direct_route(host_routes, monitor, ceph_device, source)
     for node in cluster.nodes:
-        problems += _check_direct_route(
-            host_routes, require_ipv4_address(node, cluster), lan_device, gateway.address
-        )
-    hint = f"was bootstrap.yml run after routing was enabled? On {gateway.name}: ip -4 route"
+        address = require_ipv4_address(node, cluster)
+        # With a cause of its own, one node's route is not blamed for the failures of other nodes.
+        cause = f"the gateway has no direct route to {node.name}"
+        problems += [
+            problem if isinstance(problem, Unknown) else Finding(problem, cause=cause)
+            for problem in _check_direct_route(host_routes, address, lan_device, gateway.address)
+        ]
+    hint = f"on {gateway.name}: ip -4 route; ip -br link"
     return collect_findings(problems, where=gateway.name, hint=Diagnose(hint))
 
 
@@ -201,7 +205,8 @@ def _check_connected_route(
         return
     routes = [route for route in host_routes.table if route.network == network]
     if not routes:
-        yield f"no connected route to {network}"
+        question = "was bootstrap.yml run after routing was enabled?"
+        yield Finding(f"no connected route to {network}", details=[question])
     for route in routes:
         faults = {
             f"not on {device}": route.device != device,

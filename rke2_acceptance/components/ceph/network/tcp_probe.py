@@ -141,4 +141,6 @@ def _check_port_open(probe: PortProbe) -> Problems:
             f"{probe.node} to {probe.monitor} port {probe.port}: {probe.result} (using "
             f"{probe.tool})"
         )
-        yield Finding(message, expected="must be open")
+        # Lost packets do not explain a refusal, so it has a card of its own.
+        cause = "a monitor's port refuses connections" if probe.result is TcpResult.REFUSED else ""
+        yield Finding(message, expected="must be open", cause=cause)

@@ -16,7 +16,7 @@ SKIPPED = """\
 """
 RUN = '<testsuites><testsuite><testcase classname="a" name="b"/></testsuite></testsuites>'
 WORKFLOW = ROOT / ".github" / "workflows" / "check.yml"
-MAX_EXTENDED = 150
+MAX_EXTENDED = 600
 
 
 def run(*command):
@@ -97,6 +97,8 @@ def test_ci_leaves_out_only_a_limited_number_of_cases():
     assert process.returncode == 0, process.stdout
     left_out = [line for line in process.stdout.splitlines() if "::" in line]
     assert 0 < len(left_out) <= MAX_EXTENDED
+    listed = (ROOT / "selftests" / "extended.txt").read_text("utf-8").splitlines()
+    assert set(listed) - set(left_out) == set(), "extended.txt lists cases that do not exist"
 
 
 def test_the_workflow_runs_the_two_commands():

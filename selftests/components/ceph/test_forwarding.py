@@ -130,6 +130,7 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
             ),
             "UNKNOWN",
         ),
+        (ruleset(GENERAL, [match(TCP_DPORT, {"range": [6800, 7300]}), *OUT], BACK), "FAIL"),
         (ruleset(GENERAL, OUT), "FAIL"),
         (ruleset(GENERAL, BACK), "FAIL"),
         (ruleset(GENERAL, OUT, BACK, elements=[HALVES[0]]), "FAIL"),

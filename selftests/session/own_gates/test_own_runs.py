@@ -99,6 +99,7 @@ def test_a_drill_is_due_until_it_has_passed_and_again_after_a_kill(repository):
     repository.run(*authorized, status=-signal.SIGKILL, KILL="server-2")
     shutil.move("runbook", "elsewhere")
     assert "was not finished" in repository.run("status", is_command=True)
+    assert "check yourself" not in repository.run("-m", "gate_c", "--plan", status=4)
     output = repository.run("-m", "gate_c", status=4)
     assert "cannot be read" in output
     assert "check yourself what shop.1 may have left" in output

@@ -2,6 +2,8 @@
 
 Every node repeats its warnings twice an hour, and posts `CertificateExpirationOK` only once after
 a start. Events are deleted after an hour, so a lack of them proves nothing.
+RKE2 does not post `CertificateExpirationOK` while a CA is about to expire. A warning can then
+outlast the renewal of its certificate, until the Event is deleted.
 """
 
 from __future__ import annotations

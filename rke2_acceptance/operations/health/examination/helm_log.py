@@ -30,6 +30,7 @@ _GAVE_UP: Final = "does not match expected revision"
 """The Job prints this and exits 0 when it is restarted after an attempt that has failed."""
 _POLL_SECONDS: Final = 1.0
 _MAX_WAIT_SECONDS: Final = 35.0
+"""How long to wait for a log with the error. The error of a slower Helm hook can be missed."""
 _MAX_ATTEMPT_SECONDS: Final = 120.0
 """A pod or a completed Job that is older than this is not about to be replaced."""
 

@@ -1,7 +1,7 @@
 """Phase 0, preconditions.
 
-Phase B depends on the gates that cover its inputs: 0.2, 0.4, 0.5, 0.7 and 0.9. The other gates are
-checked too, but block nothing.
+Phase B depends on the gates that cover its inputs and its rollback: 0.2, 0.4, 0.5, 0.6, 0.7 and
+0.9. The other gates are checked too, but block nothing.
 
 All gates except 0.8 are about the workstation, people or the underlying machines. Their verdicts
 therefore remain valid after a restore, which makes every earlier PASS about the cluster's state

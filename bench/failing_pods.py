@@ -66,7 +66,9 @@ def run_health(cluster: Cluster, directory: Path) -> list[list[Result]]:
             rounds.append([result for _, result in pairs])
         return pairs
 
-    ledger = SimpleNamespace(folder=directory, run="bench")
+    ledger = SimpleNamespace(
+        read=lambda: SimpleNamespace(open_restore=None), folder=directory, run="bench"
+    )
     run: Any = SimpleNamespace(cluster=cluster, client=client, ledger=ledger)
     examiner = Examiner(run)
     checks = [check for check in CHECKS if not explain_left_out(cluster, check.id)]

@@ -45,7 +45,7 @@ class HealthChecks:
     """The component checks that the drill engine needs but must not import.
 
     Attributes:
-        check_health: Returns findings unless the control-plane nodes are healthy.
+        check_health: Returns findings unless the servers are healthy.
         check_only_control_planes: Returns findings if the cluster has more than its control plane.
         check_no_restore_guard: Returns findings if the node has the guard of a restore.
         check_killall: Returns findings if the node's `rke2-killall.sh` could delete RKE2's data.

@@ -122,7 +122,7 @@ class Run(RunState):
     def identify_cluster(self) -> None:
         """Read the cluster's identity, so that records of another cluster do not count.
 
-        Any control-plane node can provide it. The first is queried in the phase's batch, and the
+        Any server can provide it. The first is queried in the phase's batch, and the
         others only if that fails.
         """
         if self.cluster.is_api_only:

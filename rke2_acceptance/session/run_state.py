@@ -68,7 +68,7 @@ class RunState:
     _earlier_records: Mapping[str, GateRecord] = field(default_factory=dict)
     _facts: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     applied_before: frozenset[str] = frozenset()
-    """The control-plane nodes recorded as applied earlier, or all once they have joined."""
+    """The servers recorded as applied earlier, or all once they have joined."""
     _namespaces_swept: bool = False
     failed_drill: GateRecord | None = None
     """The first drill of this run that has started and has not passed."""

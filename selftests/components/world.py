@@ -176,7 +176,7 @@ def build_addresses_reply(node, *also, interface="eth0"):
 
 
 def assign_vip(world, *names):
-    """Assign the VIP to exactly these control-plane nodes."""
+    """Assign the VIP to exactly these servers."""
     for node in CPS:
         world.say(node, ADDRS, build_addresses_reply(node, *([VIP] if node in names else [])))
 
@@ -202,7 +202,7 @@ def wetopi():
 
 
 def healthy(applied=CPS):
-    """Return a healthy fake cluster with RKE2 applied to these control-plane nodes."""
+    """Return a healthy fake cluster with RKE2 applied to these servers."""
     world = World(wetopi())
     world.readyz(200, b"ok")
     world.say(BASTION, PING, Reply(PING_OK))
@@ -221,7 +221,7 @@ def healthy(applied=CPS):
 
 
 def _set_host_replies(world, node, applied):
-    """Set the replies that a control-plane node gives even before RKE2 is applied."""
+    """Set the replies that a server gives even before RKE2 is applied."""
     node_addresses = [f"{ADDRESSES[node]}/23"] + (["10.72.0.20/23"] if node == applied[0] else [])
     world.say(node, ADDRS, Reply(addresses(*node_addresses)))
     world.say(node, CURL, Reply("\n000", rc=77))
@@ -240,7 +240,7 @@ def _set_host_replies(world, node, applied):
 
 
 def _set_server_replies(world, node, applied):
-    """Set the replies of a control-plane node where RKE2 is applied."""
+    """Set the replies of a server where RKE2 is applied."""
     for command, text in {
         CURL: "ok\n200",
         SHOW_SERVER: unit("rke2-server.service"),

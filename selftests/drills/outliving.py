@@ -234,7 +234,7 @@ class Outliving:
         return problems
 
     def stopped(self):
-        """Return the names of the control-plane nodes on which rke2-server is not running."""
+        """Return the names of the servers on which rke2-server is not running."""
         return [
             host.name
             for host in self.world.control_planes

@@ -46,7 +46,7 @@ def timeline(drill, *more):
 def test_a_failover_in_six_lines():
     undoes, undoing = "stop safely and undo", "stop after the undo, which cannot be interrupted"
     assert list(timeline(VipFailover).items()) == [
-        ("ok 3 control-plane nodes healthy, VIP on <vip-owner>", undoes),
+        ("ok 3 servers healthy, VIP on <vip-owner>", undoes),
         ("ok undo timer: <vip-owner> starts keepalived by itself at TIME", undoes),
         ("STOP keepalived on <vip-owner>", undoes),
         ("ok keepalived is stopped and 10.72.0.20 is gone from <vip-owner>", undoes),

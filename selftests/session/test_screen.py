@@ -101,7 +101,7 @@ def test_a_drill_shows_its_steps_the_effect_of_ctrl_c_and_its_undo(tmp_path):
     expected = (
         "| drill C.5, VIP failover | authorized by ops until",
         "undo timer: rke-cp01 starts keepalived by itself at",
-        "Z  STOP   keepalived on rke-cp01",
+        "Z  stop   keepalived on rke-cp01",
         "  PASS  C.5  VIP failover: API unavailable",
         "  UNDONE     keepalived runs on 3 of 3",
     )
@@ -149,7 +149,7 @@ def test_a_frozen_restore_fits_a_screen(tmp_path):
     assert len(lines) <= 25
     headline = "FROZEN  F6-3  Touch nothing on rke-cp01, rke-cp02, rke-cp03."
     assert any(line.startswith(headline) for line in lines)
-    assert "RESET  etcd on rke-cp01" in "".join(lines)
+    assert "reset  etcd on rke-cp01" in "".join(lines)
     assert SEAL_DIR in "".join(lines)
 
 

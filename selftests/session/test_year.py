@@ -15,7 +15,7 @@ NEW_WORKER = "rke-platform04"
 
 
 def get_outage_row(site):
-    """Return the row "losing one control plane" of the Definition of Done."""
+    """Return the row "losing one server" of the Definition of Done."""
     return compute_done_progress(site.log).items[0]
 
 

@@ -98,13 +98,13 @@ def test_exactly_the_workers_carry_the_platform_label(
     assert_only_workers_are_labelled(kube, cluster, record)
 
 
-@gate("D.3", claim="each control plane has the control-plane taint with NoSchedule")
+@gate("D.3", claim="each server has the control-plane taint with NoSchedule")
 def test_the_control_planes_have_their_taint(
     kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D, play 2: node-role.kubernetes.io/control-plane=true:NoSchedule on all 3 CPs.
 
-    STOP: a control plane without it takes workload.
+    STOP: a server without it takes workload.
     """
     taint = get_control_plane_taint(cluster)
     servers = [server.name for server in cluster.control_planes]

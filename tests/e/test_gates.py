@@ -202,8 +202,7 @@ def test_cilium_status_is_good(
 @gate(
     "E.3",
     claim=(
-        "each control plane has exactly one Running and Ready Cilium agent, and no "
-        "agent-not-ready taint"
+        "each server has exactly one Running and Ready Cilium agent, and no agent-not-ready taint"
     ),
 )
 def test_an_agent_serves_each_control_plane(
@@ -239,7 +238,7 @@ def test_an_agent_serves_each_control_plane(
                     )
         record("observed", describe_ready_pods(pods, "Cilium agent"))
 
-    assert_after_cilium_starts(check, wait, cluster, "an agent serves each control plane")
+    assert_after_cilium_starts(check, wait, cluster, "each server has a Ready Cilium agent")
 
 
 @gate("E.4", claim="the Cilium operator is Running and Ready")

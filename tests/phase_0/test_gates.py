@@ -158,7 +158,7 @@ def test_each_vm_has_its_snapshot(
 def test_the_clusters_facts_agree(
     group_variables: AnsibleGroupVariables, cluster: Cluster, record: Record
 ) -> None:
-    """Runbook 0.7: VIP in the node LAN, disjoint CIDRs, tls-san = VIP and control planes.
+    """Runbook 0.7: VIP in the node LAN, disjoint CIDRs, tls-san = VIP and servers.
 
     STOP: the network settings are inconsistent.
     """

@@ -1,4 +1,4 @@
-"""Phase B, the first control plane: read-only gates (runbook, "Validation gate B")."""
+"""Phase B, the first server: read-only gates (runbook, "Validation gate B")."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_the_api_is_ready_through_the_vip(api: Api, record: Record) -> None:
     record("observed", f"Through the VIP, /readyz answered with {readyz}.")
 
 
-@gate("B.2", claim="keepalived is active on the first control plane")
+@gate("B.2", claim="keepalived is active on the first server")
 def test_keepalived_runs_on_the_first_control_plane(
     get_host: Callable[[str], Host], units: Units, cluster: Cluster, wait: Wait, record: Record
 ) -> None:
@@ -105,7 +105,7 @@ def test_the_best_ready_control_plane_alone_holds_the_vip(
         record("vip", format_vip_locations(status))
         return check_vip_on_preferred_server(status, cluster)
 
-    wait_for(check, wait, cluster.limits, "only the preferred control plane holds the VIP")
+    wait_for(check, wait, cluster.limits, "only the preferred server holds the VIP")
     require_no_findings(check_vip_stable(vip, wait, record))
     record(
         "observed",

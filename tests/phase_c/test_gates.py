@@ -91,9 +91,7 @@ def test_the_api_is_ready_through_the_vip(api: Api, cluster: Cluster, record: Re
     record("observed", f"At the API endpoint, /readyz answered with {readyz}.")
 
 
-@gate(
-    "C.3", claim="keepalived is active on each control plane, and exactly one of them holds the VIP"
-)
+@gate("C.3", claim="keepalived is active on each server, and exactly one of them holds the VIP")
 def test_keepalived_runs_and_one_control_plane_holds_the_vip(
     *, host: Host, units: Units, vip: Vip, cluster: Cluster, node: Node, wait: Wait, record: Record
 ) -> None:

@@ -151,12 +151,12 @@ class StopMethod(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node of the cluster. Only control-plane nodes have a keepalived `vip_priority`.
+    """A node of the cluster. Only servers have a keepalived `vip_priority`.
 
     Attributes:
         name: The host name, which is also the name of the Kubernetes node.
         address: The IP address or DNS name of the node inside the cluster's network.
-        role: Whether it is a control-plane node or a worker.
+        role: Whether it is a server or a worker.
         vm: Its Proxmox VM, if the inventory names one.
         vip_priority: Its keepalived priority. The healthy server with the highest one holds the
             VIP.
@@ -306,7 +306,7 @@ class Cluster:
         network: The VIP and the address ranges.
         keepalived: The expected keepalived settings.
         worker_label: The label that every worker must have.
-        control_plane_taint: The taint that every control-plane node must have.
+        control_plane_taint: The taint that every server must have.
         stop_method: How a drill stops a server.
         outage_target: The server that the outage drill stops, or None to let it choose.
         limits: Timeouts and thresholds; see docs/limits.md.
@@ -476,7 +476,7 @@ class Cluster:
 
     @property
     def control_planes(self) -> tuple[Node, ...]:
-        """Return the control-plane nodes in inventory order. The first bootstraps the cluster."""
+        """Return the servers in inventory order. The first bootstraps the cluster."""
         return tuple(node for node in self.nodes if node.role is Role.CONTROL_PLANE)
 
     @property

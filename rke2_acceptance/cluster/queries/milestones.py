@@ -26,7 +26,7 @@ DRAINING: Final = "start the drain"
 """The step from which a cordon on the target node is attributed to this drill."""
 
 GUARDING: Final = "install the guard"
-"""The first change that a restore makes on a control-plane node."""
+"""The first change that a restore makes on a server."""
 
 RESET: Final = "reset"
 """The step of a restore after which nothing may be started."""

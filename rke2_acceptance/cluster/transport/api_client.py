@@ -181,7 +181,7 @@ class BastionApiClient(ApiClient):
         if name == "call_api" and getattr(value, "__self__", None) is not self:
             observed = f"refused: kubernetes.stream would bypass {self._bypassed}"
             raise InconclusiveError(
-                Finding(observed, hint=Fix("run kubectl with `host.run` on a control-plane node"))
+                Finding(observed, hint=Fix("run kubectl with `host.run` on a server"))
             )
         super().__setattr__(name, value)
 

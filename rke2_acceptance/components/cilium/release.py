@@ -109,7 +109,7 @@ def check_network_before_cilium(
     verdicts: Mapping[str, Verdict],
     require_attestation: Callable[[], object],
 ) -> Findings:
-    """Return findings unless kube-proxy ran on every control-plane node before Cilium.
+    """Return findings unless kube-proxy ran on every server before Cilium.
 
     Once Cilium is installed, that can no longer be measured, so an earlier PASS of this gate
     counts. A PASS of the last gate before phase E also proves that there was no CNI; kube-proxy,

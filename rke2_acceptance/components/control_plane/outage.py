@@ -192,7 +192,7 @@ class PortStatus:
 
 
 class Ports(Observer):
-    """Queries of the ports of control-plane nodes."""
+    """Queries of the ports of servers."""
 
     @query
     def for_node(self, node: Node) -> Query[PortStatus]:
@@ -322,7 +322,7 @@ def check_killall_unmounts_no_volume(node: Node, cluster: Cluster, client: Clien
 
 
 class ControlPlaneOutage(Drill):
-    """The drill that stops rke2-server on one control-plane node and starts it again.
+    """The drill that stops rke2-server on one server and starts it again.
 
     The runbook's gate C asks for a node that does not hold the VIP. While it is down, `/readyz`
     through the VIP must still be ok, the etcd member list must still have all members, and every

@@ -1,6 +1,6 @@
 """Checks that etcd is one cluster of healthy voting members (gates B.5, C.1 and C.6).
 
-The member on every control-plane node is queried, so that a split cluster is noticed.
+The member on every server is queried, so that a split cluster is noticed.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class MemberList:
 
 @dataclass(frozen=True, slots=True)
 class NodeEtcdView:
-    """The member list and endpoint health that one control-plane node reports."""
+    """The member list and endpoint health that one server reports."""
 
     node: str
     member_list: MemberList | Unknown
@@ -106,7 +106,7 @@ class NodeEtcdView:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """Each control-plane node's view of etcd, in inventory order, and where RKE2 is applied."""
+    """Each server's view of etcd, in inventory order, and where RKE2 is applied."""
 
     views: tuple[NodeEtcdView, ...]
     applied: AppliedServers
@@ -223,7 +223,7 @@ def check_etcd_voters_where_applied(
 ) -> Findings:
     """Return findings unless etcd has exactly one healthy voter wherever RKE2 is applied.
 
-    A voter is also required on the first control-plane node, and on the nodes in
+    A voter is also required on the first server, and on the nodes in
     `previously_applied`, where the apply log shows that RKE2 was applied earlier.
     """
     required, unreachable = applied.names | previously_applied, dict(applied.unknown)
@@ -336,7 +336,7 @@ def _check_member_list(
             expected = "expected a voter" if owners else "and is on no node of the inventory"
             yield build_finding("an etcd member is a learner", ", ".join(owners), expected)
         elif len(owners) != 1:
-            owner_names = " and ".join(owners) or "no control plane of the inventory"
+            owner_names = " and ".join(owners) or "no server of the inventory"
             yield build_finding(f"an etcd member belongs to {owner_names}", ", ".join(owners))
         else:
             voters.update(owners)
@@ -386,7 +386,7 @@ def _list_inconclusive_reasons(
 
 
 def find_member_nodes(member: Member, cluster: Cluster) -> list[str]:
-    """Return the control-plane nodes that match the member's name or peer addresses.
+    """Return the servers that match the member's name or peer addresses.
 
     A correctly configured member matches exactly one.
     """

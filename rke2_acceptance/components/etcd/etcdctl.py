@@ -93,7 +93,7 @@ def require_valid_etcd_ids(*ids: object) -> None:
 
 
 def find_server_name_by_url(url: str, cluster: Cluster) -> str:
-    """Return the name of the control-plane node with the URL's address, or an empty string."""
+    """Return the name of the server with the URL's address, or an empty string."""
     try:
         host = urlsplit(url).hostname
     except ValueError:
@@ -108,7 +108,7 @@ def build_etcd_finding(
     observed: str, where: str = "", expected: str = "", details: Iterable[str] = (), **fields: Any
 ) -> Finding:
     """Build a finding whose hint warns against changes, since a hasty repair can destroy etcd."""
-    hint = f"change nothing; {format_unit_hint(where or 'each control plane', 'rke2-server')}"
+    hint = f"change nothing; {format_unit_hint(where or 'each server', 'rke2-server')}"
     return Finding(
         observed,
         where=where,

@@ -357,7 +357,7 @@ def check_etcd_version_matches(
 ) -> Findings:
     """Return a finding for each member that does not run the inventory's etcd version.
 
-    One reachable control-plane node is enough, because it reports on all members.
+    One reachable server is enough, because it reports on all members.
     """
     versions = list_etcd_versions(status_views)
     findings = [

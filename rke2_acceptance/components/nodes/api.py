@@ -191,14 +191,14 @@ def check_api_ready(readyz: Readyz, cluster: Cluster | None = None) -> Findings:
     if readyz.unauthorized:
         observed = f"{api} rejects the admin certificate with HTTP {readyz.status}"
         details = ["a TLS server responds there, but its readiness is unknown"]
-        hint = "compare rke2.yaml on the first control plane with the running API"
+        hint = "compare rke2.yaml on the first server with the running API"
         raise InconclusiveError(Finding(observed, details=details, hint=Diagnose(hint)))
     if _NAME_MISMATCH in readyz.refusal:
         return (_build_certificate_finding(readyz, cluster),)
     origin = "the bastion" if cluster is None or cluster.bastion else cluster.admin_host
     keepalived = " -u keepalived" if cluster is None or cluster.has(Part.KEEPALIVED) else ""
     details = [f"/readyz through {origin}: {readyz}", "expected 200 and `ok`"]
-    hint = f"on each control plane: sudo journalctl -u rke2-server{keepalived} -n 50"
+    hint = f"on each server: sudo journalctl -u rke2-server{keepalived} -n 50"
     return (
         ()
         if readyz.ready

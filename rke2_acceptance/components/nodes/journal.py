@@ -66,7 +66,7 @@ class LogEntry:
 
 @dataclass(frozen=True, slots=True)
 class Journal:
-    """One control-plane node's log entries from `since` to `now`, oldest first."""
+    """One server's log entries from `since` to `now`, oldest first."""
 
     node: str
     since: int
@@ -78,7 +78,7 @@ class Journal:
 
 
 class Journals(Observer):
-    """Queries of the logs of control-plane nodes."""
+    """Queries of the logs of servers."""
 
     @query
     def for_node(self, node: Node, since: int) -> Query[Journal]:

@@ -479,7 +479,7 @@ def check_nodes_match_inventory(
 
 
 def summarize_ready_states(registered_nodes: NodeList, cluster: Cluster) -> dict[str, Any]:
-    """Return each control-plane node's Ready status, and the nodes not in the inventory.
+    """Return each server's Ready status, and the nodes not in the inventory.
 
     NotReady is expected before phase E.
     """
@@ -497,7 +497,7 @@ def summarize_ready_states(registered_nodes: NodeList, cluster: Cluster) -> dict
 def summarize_control_plane_taints(
     registered_nodes: NodeList, cluster: Cluster
 ) -> dict[str, list[str]]:
-    """Return the taints of each registered control-plane node as `key=value:effect`."""
+    """Return the taints of each registered server as `key=value:effect`."""
     return {
         node.name: [f"{taint.key}={taint.value}:{taint.effect}" for taint in registered_node.taints]
         for node in cluster.control_planes

@@ -53,7 +53,7 @@ _KEEP_SERVER_WARNING = "do not remove `server`: without it, a rebuilt host found
 
 @dataclass(frozen=True, slots=True)
 class AppliedServers:
-    """The control-plane nodes where `rke2-server` is enabled or its config.yaml exists.
+    """The servers where `rke2-server` is enabled or its config.yaml exists.
 
     Attributes:
         names: The nodes where RKE2 is applied.
@@ -130,7 +130,7 @@ class Rke2(Observer):
 
     @query
     def applied_servers(self) -> Query[AppliedServers]:
-        """Return the control-plane nodes where RKE2 has been applied."""
+        """Return the servers where RKE2 has been applied."""
         results = yield {
             node.name: (
                 or_unknown(self._query_server_unit(node.name)),

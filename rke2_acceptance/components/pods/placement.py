@@ -1,4 +1,4 @@
-"""Checks that no platform workload runs on control-plane nodes (gate C.8)."""
+"""Checks that no platform workload runs on servers (gate C.8)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CALICO_NAMESPACES = frozenset({"calico-system", "tigera-operator"})
 
 
 def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Findings:
-    """Return a finding for each platform workload pod on a control-plane node.
+    """Return a finding for each platform workload pod on a server.
 
     Only mirror pods, DaemonSet pods and pods of kube-system or Calico may run there.
     """
@@ -48,7 +48,7 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
 
 
 def require_servers_registered(registered: NodeList, cluster: Cluster) -> Findings:
-    """Raise `InconclusiveError` unless every control-plane node is registered.
+    """Raise `InconclusiveError` unless every server is registered.
 
     Pods are looked up by node name, so placement cannot be checked for an unregistered node. The
     return value is always empty, which lets this be combined with other checks.
@@ -70,7 +70,7 @@ def check_node_names_registered(nodes: Iterable[Node], registered_names: Iterabl
 
 
 def list_finished_pods_on_servers(pod_list: PodList, cluster: Cluster) -> dict[str, Any]:
-    """Return the finished pods on each control-plane node, which are recorded but not checked."""
+    """Return the finished pods on each server, which are recorded but not checked."""
     return {
         node.name: sorted(str(pod) for pod in pod_list.on_node(node.name) if pod.finished)
         for node in cluster.control_planes

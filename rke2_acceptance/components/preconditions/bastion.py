@@ -224,7 +224,7 @@ def query_bastion_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary | Find
 
 
 def query_server_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary]:
-    """Return a summary of the current kubeconfig on the first control-plane node."""
+    """Return a summary of the current kubeconfig on the first server."""
     host = cluster.first_control_plane.name
     result = yield HostCommand(
         host, kubeconfig.READ_RKE2_YAML_COMMAND, cluster.limits.command, secret=True
@@ -255,7 +255,7 @@ def _check_bastion_kubeconfig(
 ) -> Findings:
     """Return findings unless the bastion's kubeconfig is private, current and uses the VIP.
 
-    It is current if its certificates match those on the first control-plane node.
+    It is current if its certificates match those on the first server.
     """
     if isinstance(bastion_copy, Finding):
         return (bastion_copy,)
@@ -382,7 +382,7 @@ def _describe_origin(digest: str | Unknown, workstation_digest: str | Unknown | 
 def query_leftover_secret_files(observer: Observer) -> Query[dict[str, tuple[str, ...] | Unknown]]:
     """Return the kubeconfigs and snapshots in the temporary directories, by host.
 
-    The hosts are the first control-plane node and the workstation.
+    The hosts are the first server and the workstation.
     """
     cluster = observer.cluster
     snapshot = cluster.names.get("etcd_snapshot", "pre-addons-fase6")
@@ -497,7 +497,7 @@ def check_bastion_setup(state: BastionState, cluster: Cluster) -> Findings:
 
 
 def _check_servers_listed(registered_nodes: NodeList, cluster: Cluster) -> Findings:
-    """Return a finding for each control-plane node that the API does not list."""
+    """Return a finding for each server that the API does not list."""
     host, hint = cluster.admin_host, Diagnose("check that it belongs to this cluster (C.4)")
     details = [f"the API has {excerpt(', '.join(sorted(registered_nodes.names)))}"]
     return tuple(

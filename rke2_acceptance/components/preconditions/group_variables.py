@@ -211,7 +211,7 @@ def _list_network_inconsistencies(cluster: Cluster) -> Iterator[str]:
     for address in sorted(expected - set(network.tls_san), key=str):
         yield f"{address} is missing from the TLS names"
     for address in sorted(set(network.tls_san) - expected, key=str):
-        yield f"{address} is a TLS name, but neither the VIP nor a control-plane node"
+        yield f"{address} is a TLS name, but neither the VIP nor a server"
 
 
 def summarize_compared_settings(cluster: Cluster) -> dict[str, str]:

@@ -81,7 +81,7 @@ class FirstStart:
 
 
 def query_first_server_start(observer: Observer) -> Query[FirstStart]:
-    """Return the evidence of when rke2-server first started on the first control-plane node."""
+    """Return the evidence of when rke2-server first started on the first server."""
     cluster, node = observer.cluster, observer.cluster.first_control_plane
     directory, unit, namespace, clock = yield (
         observer.command_on(node.name, f"sudo -n stat -c '%W %F' {SERVER_DATA_DIRECTORY}"),

@@ -176,7 +176,7 @@ _KNOWN_FAILURES = (
         DB_UNTOUCHED,
     ),
     (
-        "this server joins another one: only the first control plane can be reset",
+        "this server joins another one: only the first server can be reset",
         r"cannot perform cluster-reset while server URL is set",
         DB_UNTOUCHED,
     ),

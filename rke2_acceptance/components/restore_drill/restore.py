@@ -185,7 +185,7 @@ class FreezeOnError:
 
 
 class RestoreDrill:
-    """The runbook's restore procedure, for a cluster that has only control-plane nodes."""
+    """The runbook's restore procedure, for a cluster that has only servers."""
 
     def __init__(self, context: DrillContext, snapshot: Snapshot) -> None:
         self.context = context
@@ -240,7 +240,7 @@ class RestoreDrill:
         with self.context.recovering(self.cluster.limits.undo_outage, "the guard's removal"):
             self.seal.remove_guards(Recovery(self.context), self.guarded_nodes)
         freeze.unlatch()
-        summary = f"{len(self.guarded_nodes)} control planes serve the snapshot, undo timer removed"
+        summary = f"{len(self.guarded_nodes)} servers have the restored data, undo timer removed"
         self.context.log(RESTORED, state="done", whole=summary)
 
     def _run_preflight(self) -> None:
@@ -277,7 +277,7 @@ class RestoreDrill:
             authorization=self.context.authorization.name,
             expected=self._describe_expected_impact(),
             **build_display_fields(
-                f"{len(clocks)} control planes healthy, both copies of the snapshot intact"
+                f"{len(clocks)} servers healthy, both copies of the snapshot intact"
             ),
         )
 
@@ -377,8 +377,8 @@ class RestoreDrill:
             recovery.finish(failure, f"{summary}, the databases untouched, undo timer removed")
 
     def _wait_until_healthy(self) -> None:
-        """Wait until all control-plane nodes are healthy again, and log that they are."""
-        self._wait_for(self._check_health, "all three control planes are back", is_first_start=True)
+        """Wait until all servers are healthy again, and log that they are."""
+        self._wait_for(self._check_health, "all three servers are back", is_first_start=True)
         self.context.log("health after", state="done")
 
     def _start_first_server(self) -> None:

@@ -49,7 +49,7 @@ def format_manual_unseal_hint(cluster: Cluster, run: str) -> str:
     """Return the instructions for starting all servers by hand if the reset never began."""
     return Fix(
         f"on {cluster.first_control_plane.name}: `sudo {build_seal_command('free', run)}`\n"
-        "only if that exits 0: run the same on the other control planes"
+        "only if that exits 0: run the same on the other servers"
     )
 
 

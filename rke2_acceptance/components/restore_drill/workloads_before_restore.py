@@ -140,11 +140,11 @@ def check_only_control_planes(
     expected_nodes = frozenset(node.name for node in cluster.control_planes)
     return check_all(
         lambda: _check_empty(
-            "nodes registered besides the control planes",
+            "nodes registered besides the servers",
             require_known(contents.nodes) - expected_nodes,
         ),
         lambda: _check_empty(
-            "control planes that are not registered", expected_nodes - require_known(contents.nodes)
+            "servers that are not registered", expected_nodes - require_known(contents.nodes)
         ),
         lambda: _check_empty("a CNI is installed", require_known(contents.cni_daemonsets)),
         lambda: _check_empty("CiliumNode objects exist", require_known(contents.cilium_nodes)),

@@ -1,10 +1,10 @@
 """Checks how etcd stores a Secret, using only the first bytes and the length of its value.
 
-The value is read and truncated on a control-plane node, so that none of its content leaves that
+The value is read and truncated on a server, so that none of its content leaves that
 host (runbook 0 item 8, check ii). For an unencrypted value, only Kubernetes' magic prefix or a
 single byte is returned. For an unknown encryption provider, only `k8s:enc:` is returned.
 
-The temporary Secret of gate 0.8 is created with kubectl on a control-plane node, because the gate
+The temporary Secret of gate 0.8 is created with kubectl on a server, because the gate
 runs before the bastion has a kubeconfig. Its random value is passed on standard input and is never
 saved by the suite.
 """

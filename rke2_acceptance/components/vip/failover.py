@@ -72,7 +72,7 @@ class VipFailover(Drill):
         """Return the node that holds the virtual IP and the nodes that may take it over."""
         status = self.vip.status()
         if not status.holders:
-            raise InconclusiveError("no control plane is known to hold the VIP")
+            raise InconclusiveError("no server is known to hold the VIP")
         owner = self.context.cluster.node(status.holders[0])
         ready_names = {
             node_status.node
@@ -82,7 +82,7 @@ class VipFailover(Drill):
         nodes = self.context.cluster.control_planes
         candidates = [node for node in nodes if node.name in ready_names and node is not owner]
         if not candidates:
-            raise InconclusiveError(f"no control plane besides {owner.name} could take the VIP")
+            raise InconclusiveError(f"no server besides {owner.name} could take the VIP")
         best = max(node.vip_priority or 0 for node in candidates)
         return owner, [node for node in candidates if (node.vip_priority or 0) == best]
 

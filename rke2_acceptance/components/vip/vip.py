@@ -162,9 +162,9 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
     if len(status.holders) > 1:
         return (_build_multiple_holders_finding(status, best, cluster),)
     if not status.holders:
-        hint = format_unit_hint(best or "each control plane", "keepalived")
+        hint = format_unit_hint(best or "each server", "keepalived")
         no_holder = Finding(
-            f"no control plane holds the VIP {vip}",
+            f"no server holds the VIP {vip}",
             expected="expected 1",
             hint=hint,
             symptom_of=[Cause.VIP_UNASSIGNED],

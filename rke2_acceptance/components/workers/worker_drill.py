@@ -60,9 +60,7 @@ def check_node_cordoned(registered_node: RegisteredNode | None, node: Node) -> F
 def check_node_schedulable(registered_node: RegisteredNode | None, node: Node) -> Findings:
     """Return a finding if the node is cordoned or has a NoSchedule or NoExecute taint."""
     if registered_node and registered_node.unschedulable:
-        hint = Fix(
-            f"find out who cordoned it; then, on a control plane: kubectl uncordon {node.name}"
-        )
+        hint = Fix(f"find out who cordoned it; then, on a server: kubectl uncordon {node.name}")
         return (build_node_finding(node, "is cordoned", hint=hint),)
     return check_node_untainted(
         registered_node, node, lambda taint: taint.effect in {"NoSchedule", "NoExecute"}
@@ -79,7 +77,7 @@ class WorkerDrill(Drill):
     """
 
     worker_index: ClassVar[int]
-    recovered_message: ClassVar[str] = "the control planes and every node are healthy"
+    recovered_message: ClassVar[str] = "the control plane and every node are healthy"
     health_parts: ClassVar[tuple[Part, ...]] = (*Drill.health_parts, Part.CILIUM)
 
     def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:

@@ -1,4 +1,4 @@
-"""The kube-apiserver of one control-plane node: it authorizes requests, and serves objects.
+"""The kube-apiserver of one server: it authorizes requests, and serves objects.
 
 The lab has no roles or bindings, so it behaves like a new cluster: the group system:masters may do
 everything, and ordinary users and default service accounts may only discover the API and review

@@ -130,7 +130,7 @@ async def _wait_until_closed(socket: web.WebSocketResponse) -> None:
 
 
 class ApiTlsServer:
-    """Serves TLS and HTTP on connections to port 6443 of a control-plane node."""
+    """Serves TLS and HTTP on connections to port 6443 of a server."""
 
     def __init__(self, world_provider: WorldProvider, log: CommandLog, key_directory: Path) -> None:
         self._world_provider = world_provider
@@ -145,7 +145,7 @@ class ApiTlsServer:
         import_module("aiohttp.web")
 
     async def serve(self, host_name: str, sock: socket.socket) -> None:
-        """Serve one connection to that control plane's API."""
+        """Serve one connection to that server's API."""
         task = asyncio.create_task(self._handshake(host_name, sock))
         task.add_done_callback(lambda done_task: done_task.cancelled() or done_task.exception())
 

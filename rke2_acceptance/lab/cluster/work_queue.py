@@ -45,7 +45,7 @@ class WorkQueue:
 
 
 def find_ready_api_server(world: World) -> Host | None:
-    """Return the first control-plane node whose API is ready, or None."""
+    """Return the first server whose API is ready, or None."""
     return next((host for host in world.control_planes if world.is_api_ready(host)), None)
 
 

@@ -108,7 +108,7 @@ class SystemdUnit:
 
 @dataclass(frozen=True, slots=True)
 class VrrpSettings:
-    """The keepalived settings of one control-plane node."""
+    """The keepalived settings of one server."""
 
     priority: int
     # The check script's weight. With 0, a failing check puts the instance in the FAULT state.

@@ -38,7 +38,7 @@ _STARTUP_ENTRIES = (
 
 
 def write_startup_journal(world: World, host: Host, since: datetime) -> None:
-    """Write the journal entries of a control-plane node's first start, beginning at `since`."""
+    """Write the journal entries of a server's first start, beginning at `since`."""
     for seconds, unit, program, message in _STARTUP_ENTRIES:
         if unit not in host.units:
             continue

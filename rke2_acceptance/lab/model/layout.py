@@ -321,7 +321,7 @@ class Layout:
 
     @classmethod
     def from_node_count(cls, node_count: int) -> Layout:
-        """Return the runbook's layout with three control-plane nodes and workers for the rest.
+        """Return the runbook's layout with three servers and workers for the rest.
 
         Raise ValueError unless `node_count` is between 3 and 300.
         """

@@ -118,7 +118,7 @@ class World:
     layout: Layout
     phase: Phase
     hosts: dict[str, Host]
-    # A healthy world has one etcd cluster, and a split brain has more. Every control-plane node
+    # A healthy world has one etcd cluster, and a split brain has more. Every server
     # belongs to one.
     etcd: list[EtcdCluster]
     objects: ObjectStore
@@ -202,12 +202,12 @@ class World:
 
     @property
     def control_planes(self) -> list[Host]:
-        """Return the control-plane hosts, including those that have not joined yet."""
+        """Return the servers, including those that have not joined yet."""
         return [self.hosts[machine.name] for machine in self.layout.control_planes]
 
     @property
     def first_control_plane(self) -> Host:
-        """Return the control-plane host that bootstraps the cluster."""
+        """Return the server that bootstraps the cluster."""
         return self.control_planes[0]
 
     def now(self, host: Host | None = None) -> datetime:
@@ -283,7 +283,7 @@ class World:
         return self.is_api_ready(host) and "supervisor" in host.processes
 
     def list_vip_holders(self) -> list[Host]:
-        """Return the control-plane hosts that have the VIP on an interface."""
+        """Return the servers that have the VIP on an interface."""
         if self.vip_override is not None:
             return [self.hosts[name] for name in self.vip_override]
         masters = self.election.get_masters(self)

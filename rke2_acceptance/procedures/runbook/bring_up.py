@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.model.gate import Gate, Step
 
 DONE_CRITERIA: tuple[Criterion, ...] = (
-    Criterion("35.1", "losing one control plane does not break the API", ("C.6", "F6-2", "F6-2R")),
+    Criterion("35.1", "losing one server does not break the API", ("C.6", "F6-2", "F6-2R")),
     Criterion("35.1", "etcd has the expected quorum", ("B.5", "C.1", "F6-1", "F6-1R")),
     Criterion(
         "35.1",
@@ -34,7 +34,7 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
     ),
     Criterion(
         "35.1",
-        "no customer workload on control planes",
+        "no customer workload on servers",
         ("C.7", "C.8", "D.2", "D.3", "D2.sched"),
         requires=frozenset({Part.AGENTS, Part.SERVER_TAINT}),
     ),

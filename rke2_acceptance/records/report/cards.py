@@ -291,7 +291,7 @@ def _build_failure_card(
         rows["next"] = [advice.ATTEST_FIRST]
     rows = explain_gate_rows(rows, records)
     if _shows_cause(records, Cause.ENDPOINT_DOWN) and not any(map(rows.get, HINT_LABELS)):
-        rows["diagnose"] = ["on each control plane: sudo journalctl -u rke2-server -n 50"]
+        rows["diagnose"] = ["on each server: sudo journalctl -u rke2-server -n 50"]
     if problem.symptoms:
         gate_count = len({record.gate for record in listed_records})
         gate_names = f"{gate_count} gates" if gate_count > _MAX_NAMED_GATES else gate_names
@@ -385,7 +385,7 @@ def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
             f"{COMMAND_NAME} restore status",
         ],
     }
-    names = to_single_line(", ".join(servers or ["the control-plane nodes"]))
+    names = to_single_line(", ".join(servers or ["the servers"]))
     headline = f"Touch nothing on {names}. The restore stopped half way."
     return Card(CardStatus.FROZEN, drill, headline, rows, records=[record])
 

@@ -61,14 +61,14 @@ if TYPE_CHECKING:
 # The units of the undo must not have the same names as those of the dead run's steps.
 _FIRST_STEP_NUMBER = 101
 
-_RECOVERED_MESSAGE = "the control-plane nodes are healthy, and no drill unit, lock or latch remains"
+_RECOVERED_MESSAGE = "the servers are healthy, and no drill unit, lock or latch remains"
 _MAX_PROBLEMS = 4
 
 
 def _recover_aborted_restore(context: DrillContext, drill: UnfinishedDrill) -> list[str]:
     """Restart the servers on their old databases if that is safe, and return notes about it.
 
-    The markers on the first control-plane node decide. No other node is touched unless they show
+    The markers on the first server decide. No other node is touched unless they show
     that the reset did not start.
     """
     cluster, seal = context.cluster, ServerSeal(context)
@@ -104,9 +104,7 @@ def _recover_aborted_restore(context: DrillContext, drill: UnfinishedDrill) -> l
                 cluster.limits.api_port_open,
             )
             recovery.attempt(
-                lambda: context.wait_until_passes(
-                    check, "the control-plane nodes are healthy", within=limit
-                ),
+                lambda: context.wait_until_passes(check, "the servers are healthy", within=limit),
                 lambda: seal.remove_guards(recovery, [first, *peers]),
             )
     if recovery.errors:

@@ -191,7 +191,8 @@ class DrillProgress:
                 self.recovery_line = label, fields[name]
         if text := fields.get("said"):
             mark = fields.get("mark", "ok")
-            margin = f"  {datetime.now(UTC):%H:%M:%S}Z  {mark:<6} "
+            # In capitals, the step that stops a service would look like the STOP of a failed gate.
+            margin = f"  {datetime.now(UTC):%H:%M:%S}Z  {str(mark).lower():<6} "
             max_width = self.live.get_terminal_size().columns - 1
             self.live.on_step(
                 mark, wrap_text(margin, to_single_line(redact(text)), max_width=max_width)

@@ -1,4 +1,4 @@
-"""A cluster of SSH servers on loopback: a bastion and two control-plane nodes behind it."""
+"""A cluster of SSH servers on loopback: a bastion and two servers behind it."""
 
 from __future__ import annotations
 

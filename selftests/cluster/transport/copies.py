@@ -12,7 +12,7 @@ NAME = "pre-addons-fase6-rke-cp01-1796044509"
 
 
 class CopySite:
-    """A site whose bastion and first control-plane node run real commands."""
+    """A site whose bastion and first server run real commands."""
 
     def __init__(self, site, folder):
         self.site = site

@@ -66,7 +66,7 @@ FIRST = f"plugin-{WORKERS[0]}"
     ("changes", "message"),
     [
         ({}, None),
-        # The plugin may also run on control-plane nodes.
+        # The plugin may also run on servers.
         ({"x": pod("x", PLUGIN, "rke-cp01")}, None),
         ({"x": pod("x", "snapshot-controller", "rke-cp01")}, None),
         ({FIRST: None}, "no pod on rke-platform01"),

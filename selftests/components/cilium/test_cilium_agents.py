@@ -1,4 +1,4 @@
-"""Tests of E.3 and E.4, which check the agents on control-plane nodes and the operator."""
+"""Tests of E.3 and E.4, which check the agents on servers and the operator."""
 
 import pytest
 

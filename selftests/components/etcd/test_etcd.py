@@ -76,7 +76,7 @@ def test_noise_on_stderr_changes_nothing():
                 *(member(node) for node in CPS),
                 member("rke-cp01", ID=9, name="x-00000000", peerURLs=["https://10.72.0.99:2380"]),
             ],
-            "belongs to no control plane",
+            "belongs to no server",
         ),
         (
             [

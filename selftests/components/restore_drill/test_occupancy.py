@@ -73,7 +73,7 @@ def test_empty_ciliumnode_list_passes():
         (
             "NODES",
             items(node_object(name) for name in (*CPS, "rke-platform01")),
-            "registered besides the control planes: `rke-platform01`",
+            "registered besides the servers: `rke-platform01`",
         ),
         ("NODES", items(node_object(name) for name in CPS[:2]), "not registered: `rke-cp03`"),
         ("DAEMONSETS", items([daemonset("cilium")]), "DaemonSet kube-system/cilium"),

@@ -211,9 +211,7 @@ def test_separate_bastion_passes():
 def test_bastion_that_is_a_server_fails():
     cluster = wetopi()
     lan = replace(cluster.bastion, lan_address=IPv4Address("10.72.0.22"))
-    assert (
-        "rke-cp02, a control plane" in check_bastion_is_not_server(replace(cluster, bastion=lan))[0]
-    )
+    assert "rke-cp02, a server" in check_bastion_is_not_server(replace(cluster, bastion=lan))[0]
     renamed = replace(cluster.bastion, name="rke-cp03")
     assert check_bastion_is_not_server(replace(cluster, bastion=renamed))
 

@@ -21,7 +21,7 @@ def run_both_gates(world):
     ("holders", "verdict", "expected_text"),
     [
         (["rke-cp01"], "PASS", ""),
-        ([], "FAIL", "no control plane holds the VIP"),
+        ([], "FAIL", "no server holds the VIP"),
         (["rke-cp01", "rke-cp02"], "FAIL", "2 nodes hold the VIP"),
         (list(CPS), "FAIL", "3 nodes hold the VIP"),
         (["rke-cp02"], "FAIL", "rke-cp01  priority 150, API ready"),

@@ -69,7 +69,7 @@ def test_nothing_is_stopped_unless_the_control_plane_is_healthy(
 def test_nothing_is_stopped_if_the_holder_is_unknown(hosts, drill):
     drill.check_health = tuple
     hosts.servers.say(CP01, ADDRS, NO_RESPONSE)
-    with pytest.raises(InconclusiveError, match="no control plane is known to hold the VIP"):
+    with pytest.raises(InconclusiveError, match="no server is known to hold the VIP"):
         run(drill)
     assert hosts.changes == []
 
@@ -79,7 +79,7 @@ def test_nothing_is_stopped_unless_another_server_is_known_to_be_ready(hosts, dr
     drill.check_health = tuple
     hosts.servers.say(CP02, CURL, reply)
     hosts.servers.say(CP03, CURL, reply)
-    with pytest.raises(InconclusiveError, match="no control plane besides rke-cp01 could take"):
+    with pytest.raises(InconclusiveError, match="no server besides rke-cp01 could take"):
         run(drill)
     assert hosts.changes == []
 

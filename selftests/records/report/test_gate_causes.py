@@ -149,7 +149,7 @@ SINGLE_FAULTS = {
         "rke-cp01: keepalived.service is not installed",
         "Apply the keepalived role",
     ),
-    "no holder": (PHASE_B, ["vip-nowhere"], "no control plane holds the VIP", "B.1, B.3, B.4"),
+    "no holder": (PHASE_B, ["vip-nowhere"], "no server holds the VIP", "B.1, B.3, B.4"),
     "no quorum": (PHASE_B, ["etcd-quorum-lost"], "rke-cp02 and rke-cp03: etcd is not", "no quorum"),
     "certificate": (
         ("C.2",),

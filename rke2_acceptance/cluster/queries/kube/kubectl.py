@@ -29,7 +29,7 @@ _API_WARNING_PREFIX: Final = "Warning: "
 
 
 def build_kubectl_get(cluster: Cluster, resource: str, host: str | None = None) -> HostCommand:
-    """Return a request that runs `kubectl get` on a control-plane node, the first by default.
+    """Return a request that runs `kubectl get` on a server, the first by default.
 
     This is how the runbook reads objects before phase E.
     """

@@ -86,7 +86,7 @@ class Nodes(Observer):
 
     @query
     def via_kubectl(self) -> Query[NodeList]:
-        """Return all Node objects, queried with kubectl on the first control-plane node."""
+        """Return all Node objects, queried with kubectl on the first server."""
         return kube.parse_kubectl_result(
             (yield build_kubectl_nodes_requests(self.cluster)[0]), parse_nodes
         )

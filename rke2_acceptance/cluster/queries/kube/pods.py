@@ -505,7 +505,7 @@ class Pods(Observer):
 
     @query
     def via_kubectl(self) -> Query[PodList]:
-        """Return the pods of all namespaces, using kubectl on the first control-plane node."""
+        """Return the pods of all namespaces, using kubectl on the first server."""
         return kube.parse_kubectl_result(
             (yield build_kubectl_pods_requests(self.cluster)[0]), parse_pods
         )

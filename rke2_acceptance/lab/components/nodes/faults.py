@@ -100,25 +100,25 @@ def inject_node_ready_status(world: World, node: str, status: str = "Unknown") -
         world.objects.merge("Node", "", host.name, {"status": {"conditions": [condition]}})
 
 
-@fault("platform-pod-on-cp", "a pod labelled wetopi.io/role=platform runs on the control plane")
+@fault("platform-pod-on-cp", "a pod labelled wetopi.io/role=platform runs on the server")
 def inject_platform_pod_on_cp(world: World, node: str, namespace: str = "kube-system") -> None:
     """Run a platform pod on a server, where none is allowed."""
     _add_workload_pod(world, node, "web", namespace, labels={"app": "web", **_PLATFORM_LABELS})
 
 
-@fault("platform-selector-on-cp", "a pod that selects platform nodes runs on the control plane")
+@fault("platform-selector-on-cp", "a pod that selects platform nodes runs on the server")
 def inject_platform_selector_on_cp(world: World, node: str, namespace: str = "kube-system") -> None:
     """Run a pod that selects platform nodes on a server, as if it had a worker's label."""
     _add_workload_pod(world, node, "picky", namespace, node_selector=_PLATFORM_LABELS)
 
 
-@fault("foreign-pod-on-cp", "a Deployment's pod outside kube-system runs on the control plane")
+@fault("foreign-pod-on-cp", "a Deployment's pod outside kube-system runs on the server")
 def inject_foreign_pod_on_cp(world: World, node: str, namespace: str = "default") -> None:
     """Run an ordinary workload on a server, as if its taint were missing."""
     _add_workload_pod(world, node, "web", namespace)
 
 
-@fault("daemonset-pod-on-cp", "a DaemonSet's pod outside kube-system runs on the control plane")
+@fault("daemonset-pod-on-cp", "a DaemonSet's pod outside kube-system runs on the server")
 def inject_daemonset_pod_on_cp(world: World, node: str, namespace: str = "monitoring") -> None:
     """Run a DaemonSet's pod on a server, which is allowed because DaemonSets run everywhere."""
     _add_workload_pod(world, node, "exporter", namespace, owner_kind="DaemonSet")
@@ -262,14 +262,14 @@ def inject_label_differs(world: World, node: str, value: str = "platforms") -> N
     _set_role_label(world, node, value)
 
 
-@fault("label-on-control-plane", "a control plane has the worker label, too")
+@fault("label-on-control-plane", "a server has the worker label, too")
 def inject_label_on_control_plane(world: World, node: str = "rke-cp03") -> None:
     """Give a server the platform label, so that platform pods can select it."""
     if label := world.layout.worker_label:
         _set_role_label(world, node, label[1])
 
 
-@fault("cp-taint-missing", "the control plane has no taint control-plane:NoSchedule")
+@fault("cp-taint-missing", "the server has no taint control-plane:NoSchedule")
 def inject_cp_taint_missing(world: World, node: str = "rke-cp02") -> None:
     """Remove the server's taint, so that any pod without a selector can be scheduled there."""
     if taint := world.layout.server_taint:

@@ -17,7 +17,7 @@ def inject_vip_holders(world: World, nodes: list[str]) -> None:
     world.vip_override = tuple(require_host(world, name).name for name in nodes)
 
 
-@fault("vip-nowhere", "no control plane holds the VIP, though keepalived runs everywhere")
+@fault("vip-nowhere", "no server holds the VIP, though keepalived runs everywhere")
 def inject_vip_unassigned(world: World) -> None:
     """Remove the VIP as if by hand. Keepalived does not restore it (keepalived#534)."""
     world.vip_override = ()

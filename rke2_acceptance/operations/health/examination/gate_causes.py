@@ -417,7 +417,7 @@ def _add_endpoint_cause(causes: Causes, cluster: Cluster, vip: VipStatus | Unkno
         if not all(blamed) and any(isinstance(status.vip, Unknown) for status in vip.nodes):
             return
         finding = Finding(
-            f"no control plane holds the VIP {cluster.network.vip}",
+            f"no server holds the VIP {cluster.network.vip}",
             expected="expected 1",
             code=Cause.VIP_UNASSIGNED,
             details=[] if all(blamed) else [_describe_candidates(servers, blamed)],

@@ -1,4 +1,4 @@
-"""Phase F6, acceptance on control planes only."""
+"""Phase F6, acceptance on servers only."""
 
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.runbook.phases import Phase
@@ -15,7 +15,7 @@ GATES: tuple[Gate, ...] = (
         id="F6-1",
         short_title="etcd: {servers} voters today",
         phase=Phase.F6,
-        title="etcd has one started voting member per control plane today",
+        title="etcd has one started voting member per server today",
         section=f"{_SECTION}, F6-1",
         stop="member count != 3 or any member not started",
         queries=("etcd.membership",),
@@ -81,9 +81,9 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="F6-2",
-        short_title="outage of one control plane",
+        short_title="outage of one server",
         phase=Phase.F6,
-        title="the API stays available through the VIP while one control plane is down",
+        title="the API stays available through the VIP while one server is down",
         section=f"{_SECTION}, F6-2",
         stop="API via VIP fails while one CP is stopped (stop the whole apply)",
         drill=True,
@@ -115,7 +115,7 @@ GATES: tuple[Gate, ...] = (
         id="F6-3.journal",
         short_title="journals are clean since the restore",
         phase=Phase.F6,
-        title="the journals of all control planes are clean since the restore",
+        title="the journals of all servers are clean since the restore",
         section=f"{_SECTION}, F6-3 step 6",
         stop="corruption, checksum, panic or db damage in a journal: the restore test is FAILED",
         attested_with_drill=True,
@@ -127,7 +127,7 @@ GATES: tuple[Gate, ...] = (
         id="F6-1R",
         short_title="etcd: {servers} voters after the restore",
         phase=Phase.F6,
-        title="etcd has one started voting member per control plane after the restore",
+        title="etcd has one started voting member per server after the restore",
         section=f"{_SECTION}, F6-3 (re-run F6-1)",
         stop="member count != 3 or any member not started",
         depends_on=("F6-3",),
@@ -137,9 +137,9 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="F6-2R",
-        short_title="outage of one control plane, after the restore",
+        short_title="outage of one server, after the restore",
         phase=Phase.F6,
-        title="after the restore, the API stays available while one control plane is down",
+        title="after the restore, the API stays available while one server is down",
         section=f"{_SECTION}, F6-3 (re-run F6-2)",
         stop="API via VIP fails while one CP is stopped (stop the whole apply)",
         drill=True,

@@ -116,7 +116,7 @@ GATES: tuple[Gate, ...] = (
         short_title="Secrets are encrypted at rest",
         phase=Phase.ZERO,
         title=(
-            "Secrets are encrypted at rest, according to every control plane's status and to "
+            "Secrets are encrypted at rest, according to every server's status and to "
             "the data in etcd"
         ),
         section=f"{_SECTION}, item 8",

@@ -1,4 +1,4 @@
-"""Phase B, the first control plane."""
+"""Phase B, the first server."""
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.procedures.model.gate import Gate
@@ -26,7 +26,7 @@ GATES: tuple[Gate, ...] = (
     Gate(
         id="B.2",
         phase=Phase.B,
-        title="keepalived is active on the first control plane",
+        title="keepalived is active on the first server",
         section=_SECTION,
         stop=_STOP_B,
         queries=("units.keepalived",),
@@ -37,7 +37,7 @@ GATES: tuple[Gate, ...] = (
         id="B.3",
         short_title="VIP on {holder} only",
         phase=Phase.B,
-        title="only the highest-priority control plane with a ready API holds the VIP",
+        title="only the highest-priority server with a ready API holds the VIP",
         section=_SECTION,
         stop=_STOP_B,
         queries=("vip.status", "vip.worker_addresses"),
@@ -55,10 +55,10 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.5",
-        short_title="etcd: a voter on each applied control plane",
+        short_title="etcd: a voter on each applied server",
         phase=Phase.B,
         title=(
-            "etcd has one started voting member on each control plane where RKE2 is applied, "
+            "etcd has one started voting member on each server where RKE2 is applied, "
             "including the first"
         ),
         section=_SECTION,
@@ -68,9 +68,9 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="B.6",
-        short_title="the first control plane is registered",
+        short_title="the first server is registered",
         phase=Phase.B,
-        title="the first control plane is registered; its Ready state is recorded but not checked",
+        title="the first server is registered; its Ready state is recorded but not checked",
         section=_SECTION,
         stop=_STOP_B,
         queries=("nodes.via_kubectl",),

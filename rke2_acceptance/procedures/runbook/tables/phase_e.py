@@ -27,7 +27,7 @@ GATES: tuple[Gate, ...] = (
         id="E.1",
         short_title="kube-proxy ran before Cilium, no other CNI",
         phase=Phase.E,
-        title="kube-proxy ran on each control plane before Cilium, and no other CNI is installed",
+        title="kube-proxy ran on each server before Cilium, and no other CNI is installed",
         section="Phase E, ordering gates",
         stop="a CNI is already deployed, kube-proxy is missing, or a probe failed: an error is "
         "never absence",
@@ -62,16 +62,16 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="E.3",
-        short_title="one Cilium agent serves each control plane",
+        short_title="each server has one Ready Cilium agent",
         phase=Phase.E,
         title=(
-            "each control plane has exactly one Running and Ready Cilium agent, and no "
+            "each server has exactly one Running and Ready Cilium agent, and no "
             "agent-not-ready taint"
         ),
         section=_SECTION,
         stop=_STOP_E,
         reads="from the Kubernetes API: the pods of the Cilium agent and the taints of all nodes,"
-        " until the control planes are served",
+        " until each server has a Ready Cilium agent",
         depends_on=_BASTION_GATES,
         requires=frozenset({Part.CILIUM}),
     ),

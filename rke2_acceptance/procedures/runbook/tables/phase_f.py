@@ -44,7 +44,7 @@ _CONNECTIVITY_SECTION = "F1, CP-node connectivity"
 _STOP_F1 = (
     "missing connected route, wrong next-hop, ping loss, TCP 3300/6789 closed, MTU probe failing"
 )
-_ALL_NODES_DEVIATION = "every node probes every monitor, whereas the runbook uses one control plane"
+_ALL_NODES_DEVIATION = "every node probes every monitor, whereas the runbook uses one server"
 _NETCAT_DEVIATION = (
     f"{_ALL_NODES_DEVIATION}; bash's /dev/tcp is used if nc is missing or gives no usable result "
     "(busybox)"
@@ -228,10 +228,7 @@ F2_GATES: tuple[Gate, ...] = (
         id="F2.enc-i",
         short_title="encryption is on before the Ceph Secret is created",
         phase=Phase.F,
-        title=(
-            "every control plane reports that Secrets are encrypted before the Ceph Secret is "
-            "created"
-        ),
+        title="every server reports that Secrets are encrypted before the Ceph Secret is created",
         section=f"{_F2_SECTION}, STOP [encryption-gate], check (i)",
         stop=_STOP_ENCRYPTION,
         queries=("encryption.cluster_status",),
@@ -267,7 +264,7 @@ F2_GATES: tuple[Gate, ...] = (
         depends_on=("F2.enc-i",),
         has_cleanup_stop=True,
         deviation=(
-            "only the length and the first bytes of the value in etcd leave the control plane; "
+            "only the length and the first bytes of the value in etcd leave the server; "
             "server-client.crt is used, because the etcd container has neither client.crt nor "
             "`env`; after a CLEANUP STOP, you can attest that you rotated the Ceph key, but never "
             "that the Secret is encrypted"

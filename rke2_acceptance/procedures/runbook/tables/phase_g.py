@@ -40,7 +40,7 @@ GATES: tuple[Gate, ...] = (
         short_title="Secrets were encrypted before Argo CD's credential",
         phase=Phase.G,
         title=(
-            "Secrets are encrypted at rest on every control plane, verified before the "
+            "Secrets are encrypted at rest on every server, verified before the "
             "repository credential was created"
         ),
         section=f"{_SECTION}, encryption gate, step 1; 0. Preconditions, item 8, check (i)",
@@ -61,7 +61,7 @@ GATES: tuple[Gate, ...] = (
         "token on GitHub; make no new one until the fault is found, fixed and measured again",
         has_cleanup_stop=True,
         deviation=(
-            "only the length and the first bytes of the value in etcd leave the control plane; "
+            "only the length and the first bytes of the value in etcd leave the server; "
             "server-client.crt is used, because the etcd container has neither client.crt nor "
             "`env`; the Secret with the initial admin password is also checked while it exists; "
             "after a CLEANUP STOP, you can attest that you revoked the token, but never that the "

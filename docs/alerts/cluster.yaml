@@ -49,4 +49,4 @@
 - {alert: KubeControllerManagerDown, finding: H18.no-leader}
 - {alert: KubeSchedulerInstanceUnreachable, finding: H17.static-pod}
 - {alert: KubeControllerManagerInstanceUnreachable, finding: H17.static-pod}
-- {alert: CPUThrottlingHigh, reason: "It needs cAdvisor's counters for every container, which are too large to read and store on each run."}
+- {alert: CPUThrottlingHigh, reason: "The alert needs cAdvisor's counters for every container, which are too large to read and store on each run."}

@@ -6,7 +6,7 @@
 - {alert: NodeNetworkReceiveErrs, finding: H41.receive-errors}
 - {alert: NodeNetworkTransmitErrs, finding: H41.transmit-errors}
 - {alert: NodeHighNumberConntrackEntriesUsed, finding: H40.conntrack}
-- {alert: NodeTextFileCollectorScrapeError, reason: "It is about node_exporter itself, which the checks do not use."}
+- {alert: NodeTextFileCollectorScrapeError, reason: "The alert is about node_exporter itself, which the checks do not use."}
 - {alert: NodeClockSkewDetected, finding: H12.skew}
 - {alert: NodeClockNotSynchronising, finding: H12.unsynchronized}
 - {alert: NodeRAIDDegraded, finding: H41.raid-degraded}

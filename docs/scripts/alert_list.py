@@ -16,10 +16,10 @@ _PAGE_HEADER = """\
 
 If you know the alerts of kubernetes-mixin, node-mixin and etcd's mixin, this table tells you which
 finding of the [health checks](health.md) reports the same problem. Of these {total} common alerts,
-{covered} have such a finding, and a test causes each alert's condition to confirm that.
+{covered} have such a finding. The project's tests simulate each problem to confirm its finding.
 
 An alert watches a metric all the time, whereas a health run reads the cluster once. The findings
-therefore have their own [limits](limits.md), and compare counters with those of the previous day.
+therefore have their own [limits](limits.md), and use each counter's increase over the last day.
 """
 
 

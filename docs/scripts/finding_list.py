@@ -23,11 +23,11 @@ _PAGE_HEADER = """\
 
 # Findings
 
-A finding has a code, such as `H11.memory`, which its card shows. This page says what each code
+The output shows a code, such as `H11.memory`, for each finding. This page says what each code
 means and how to repair the problem. `rke2-acceptance explain H11.memory` explains one code.
 
 - A finding that is marked **warning** does not fail its check. The mark **UNKNOWN** means that the
-  check could not decide.
+  check was inconclusive.
 - The thresholds on this page are the defaults. To change one, set the key in parentheses in the
   inventory's [`limits`](limits.md).
 
@@ -44,10 +44,10 @@ RKE2 would certainly not start again.
 
 Some rules warn instead of failing if RKE2 may work despite the problem. For example, a missing
 default route is only a warning if `node-ip` is set. If the suite cannot read what a rule needs, it
-reports the rule as not checked, which does not stop a roll.
+reports the rule as not checked, which does not stop an upgrade or maintenance.
 
-Swap, forwarding that is currently off, and kernel modules that are merely not loaded are not
-reported, because RKE2 copes with them. fapolicyd is not reported either, because RKE2's installer
+The rules do not report swap, disabled IP forwarding, or kernel modules that are installed but not
+loaded, because RKE2 copes with them. fapolicyd is not reported either, because RKE2's installer
 adds exceptions for RKE2.
 """
 HOST_RULE_HEADINGS = {
@@ -81,7 +81,6 @@ _PROSE_FORMS = {
     r"^It (warns|fails) after (\d+ minutes)\.": r"The check \1 once this has lasted \2.",
     r"^It (warns|fails|only warns|is UNKNOWN)": r"The check \1",
     r", it (warns|only warns)": r", the check \1",
-    r"\. It then also fails": ". The check then also fails",
     r"^Exactly one server must hold it": "Exactly one server must hold the address",
 }
 """Replacements that give a limit an explicit subject, applied in this order.
@@ -135,7 +134,8 @@ def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str
         description = entry.meaning
         if entry.limit not in _MARKS:
             limit = _format_limit(entry)
-            if earlier_code := _find_earlier_code(limit, code, first_codes):
+            earlier_code = _find_earlier_code(limit, code, first_codes)
+            if earlier_code and entry.limit_names:
                 limit = f"The limits of `{earlier_code}` apply."
             description += f" {limit}"
         repair = entry.repair

@@ -23,7 +23,8 @@ limits: {command: 30}
 
 Times are in seconds, unless the key's name has another unit. If a default comes from the
 [runbook or its handbook](runbook/phases.md), its row names the section. IDs such as C.6 name
-[gates](gates.md), and the [glossary](glossary.md) explains the other terms.
+[gates](gates.md), and "health" means the [health checks](health.md). The [glossary](glossary.md)
+explains the other terms.
 """
 _SECTIONS = {
     "connect": "Connections and commands",

@@ -13,9 +13,7 @@ class NodeLimits:
     That leaves time for a planned restart.
     """
     certificate_warn_days: float = 120.0
-    """Health warns if a certificate expires within this many days. Restarting RKE2 then renews the
-    certificate.
-    """
+    """Health warns if a certificate expires within this many days."""
     ca_fail_days: float = 365.0
     """Health fails if a CA expires within this many days.
 
@@ -25,8 +23,8 @@ class NodeLimits:
     snapshot_grace: float = 3600.0
     """How late a scheduled etcd snapshot may be."""
     snapshot_copy_age: float = 86400.0
-    """The maximum age of the newest off-node copy of a snapshot. A longer snapshot schedule extends
-    this limit.
+    """The maximum age of the newest off-node copy of a snapshot. A less frequent snapshot schedule
+    extends this limit.
     """
 
     etcd_quota_percent: float = 80.0
@@ -38,7 +36,7 @@ class NodeLimits:
     etcd_defragment_bytes: int = 100_000_000
     """A database with less data than this is never reported as fragmented."""
     etcd_slow_percent: float = 1.0
-    """The share of etcd's operations that may exceed the latency limits below."""
+    """The share of etcd's operations that may exceed a latency limit, such as `etcd_fsync_warn`."""
     etcd_fsync_warn: float = 0.01
     """Health warns if etcd's fsyncs take longer than this.
 
@@ -94,7 +92,7 @@ class NodeLimits:
     """How often systemd may restart RKE2 or keepalived in 24 hours."""
     service_total_restarts: int = 20
     """How many times systemd may have restarted a service since boot. This limit applies only until
-    health has watched the service for a day.
+    health has tracked the restarts for a day.
 
     A node that joins the cluster restarts a few times.
     """
@@ -135,15 +133,16 @@ class ClusterLimits:
     node_flaps: int = 2
     """How many times a node may go from NotReady to Ready in 24 hours. A reboot counts once."""
     leader_lease_age: float = 15.0
-    """The age at which a leader's Lease counts as expired.
+    """How long a leader may go without renewing its Lease. If the Lease's own duration is longer,
+    that duration applies.
 
     The default is that of Kubernetes.
     """
     stuck_deletion: float = 3600.0
     """Health warns if deleting a namespace or a released volume takes longer than this."""
     neglected: float = 86400.0
-    """Health fails, instead of warning, once a deletion has been stuck or a CronJob has kept
-    failing for this long.
+    """After this time, a stuck deletion, a failing CronJob or a degraded Longhorn volume is a
+    failure instead of a warning.
     """
     job_duration: float = 43200.0
     """Health warns if a Job without a deadline runs longer than this.
@@ -201,8 +200,8 @@ class ClusterLimits:
     api_error_percent: float = 1.0
     """The share of a day's API requests that may return a 5xx status."""
     api_min_requests: int = 8640
-    """If the API had fewer requests than this in a day, its error rate is computed as a share of
-    this number.
+    """Error rates are calculated as if there were at least this many API requests a day, so that a
+    few errors cause no warning.
 
     A kubelet sends that many requests just to renew its Lease.
     """

@@ -44,26 +44,28 @@ class RollLimits:
     """These are keys of the inventory's `limits` table. Times are in seconds."""
 
     roll_node: float = 1800.0
-    """Suite: How long a node may take to pass its gates after you change it. Health tolerates a
-    reserved node that is down for the same time.
+    """Suite: How long a node may take to pass its gates after you change it. Once the step `next`
+    lets you change a node, health tolerates that node's downtime for this long.
 
     RKE2 itself gives up on replacing its static pods after 30 minutes.
     """
     roll_recovery: float = 600.0
-    """Suite: How long `next` and `after` wait for workloads, add-ons and charts to recover."""
+    """Suite: How long the steps `next` and `after` wait for workloads, add-ons and charts to
+    recover.
+    """
     roll_wait_max: float = 14400.0
-    """Suite: The longest time that one step may wait. Until then, any progress, such as an updated
-    pod, restarts the timeouts `roll_node` and `roll_recovery`.
+    """Suite: Any progress, such as an updated pod, restarts the timeouts `roll_node` and
+    `roll_recovery`. This limit caps the total wait of one step.
     """
     roll_poll: float = 5.0
-    """Suite: The interval between checks of a node or of the cluster during a roll."""
+    """Suite: The interval between checks of a node or of the cluster."""
     roll_settle: float = 60.0
     """Suite: How long a changed node must stay healthy before it passes."""
     roll_idle: float = 14400.0
     """Suite: How long `watch` waits for the next node to change, or for the final snapshot."""
     roll_start_max_age: float = 3600.0
-    """Suite: When the first node starts, neither the snapshot nor the result of the step `before`
-    may be older than this.
+    """Suite: The maximum age of the snapshot, and of the result of the step `before`, when you
+    begin to change the first node.
     """
     roll_mixed_versions: float = 86400.0
     """Suite: How long health tolerates nodes with different versions after an upgrade has started.
@@ -94,21 +96,24 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     The bastion limits the rate of new connections.
     """
     clock_skew: float = 2.0
-    """Suite: If two hosts' clocks differ by more than this, a check that compares their times is
-    UNKNOWN.
+    """Suite: How far clocks may differ. Health fails if a node's clock is further from the
+    workstation's. A gate that compares times from such clocks is UNKNOWN.
     """
     parallel_commands: int = 8
-    """Suite: How many commands run at once on the connection to the bastion. sshd allows ten."""
+    """Suite: How many commands on the bastion's connection, and how many API requests, run at once.
+    By default, sshd allows ten commands per connection.
+    """
     read_cap_bytes: int = 16 * 1024 * 1024
     """Suite: The maximum size of a command's output. The excess is dropped and reported."""
     evidence_cap_bytes: int = 64 * 1024
-    """Suite: How much of a command's output the apply log stores. The rest goes to a separate file.
+    """Suite: How much of a command's output the apply log stores. Longer output is saved in a
+    separate file.
     """
 
     vip_settle: float = 10.0
     """Runbook gate C: How long a moving VIP may take to settle on one server."""
     vip_holds: float = 10.0
-    """Suite: How long the VIP must stay on one node.
+    """Suite: How long a gate watches the VIP to confirm that it stays on one node.
 
     keepalived's check can fall and rise once in 10 s.
     """
@@ -168,12 +173,11 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     drill does not start.
     """
     sampler_blind: float = 2.0
-    """Suite: A drill is UNKNOWN if it loses its connection to the admin host for longer than this.
+    """Suite: A drill is UNKNOWN if it cannot probe the API for longer than this, for example
+    because SSH is down.
     """
     sampler_blind_total: float = 5.0
-    """Suite: A drill is UNKNOWN if its losses of the connection to the admin host add up to more
-    than this.
-    """
+    """Suite: A drill is UNKNOWN if all gaps in its probing of the API add up to more than this."""
     authorization_window: float = 2700.0
     """Suite: How long `--authorize` remains valid. `--window` overrides this limit."""
     authorization_countdown: float = 10.0
@@ -283,7 +287,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     trial_poll: float = 1.0
     """Suite: The interval between checks of the suite's temporary Kubernetes objects."""
     trial_removal: float = 120.0
-    """Suite: How long the suite waits for a temporary namespace to be deleted. It then asks you to
+    """Suite: How long the suite waits for a temporary namespace to be deleted, before asking you to
     remove the namespace.
     """
     trial_lives: float = 900.0
@@ -292,14 +296,15 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     network_pod_ready: float = 120.0
     """Suite: How long a pod of the network test may take to start, including the image pull."""
     network_accept: float = 20.0
-    """Suite: A node counts as dead if its kubelet has not accepted a test pod after this time."""
+    """Suite: A node is reported as not tested if its kubelet has not accepted a test pod after this
+    time.
+    """
     network_probe: float = 2.0
-    """Suite: The timeout for one probe. Probes that are sent from a pod round the timeout up to
-    whole seconds.
+    """Suite: The timeout for one probe. For probes from a pod, it is rounded up to whole seconds.
     """
     network_retries: int = 3
-    """Suite: How many times a failed probe is retried. The probe must then pass this many times in
-    a row.
+    """Suite: How many times a failed probe is retried. To pass after a failure, a probe must
+    succeed at least this many times in a row.
     """
     network_service: float = 20.0
     """Suite: How long a new Service may take to work on every node."""

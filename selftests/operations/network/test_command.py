@@ -28,7 +28,7 @@ def test_it_runs_only_when_selected(selection):
 
 def test_explain_knows_the_test_and_its_codes(capsys):
     assert catalog.explain(["network.mtu"]) == 0
-    assert "Only packets of the pods' full MTU are lost." in capsys.readouterr().out
+    assert "Small packets pass between pods" in capsys.readouterr().out
     assert catalog.list_items(["network"]) == 0
     assert "Pods reach pods" in capsys.readouterr().out
 

@@ -27,7 +27,7 @@ disk-full:
   logs: [node, cluster]
   meaning: a file system that {program} writes to has no space or no inodes left
   diagnose: sudo df -h /var/lib/rancher/rke2 /var/log
-  repair: Free or add space. Do not delete anything in server/db, which holds etcd's data and snapshots. If `df` and `df -i` show room, a limit of the kernel is used up instead, such as that of inotify, keys or cgroups.
+  repair: Free or add space. Do not delete anything in server/db, which holds etcd's data and snapshots. If `df` and `df -i` show room, a kernel limit was reached instead, for example on inotify, keys or cgroups.
   effects: [harmless]
   source: kairos-io/kairos#2682
 read-only:
@@ -107,8 +107,8 @@ cgroup-driver:
 cpu-level:
   match: ['cpu does not support x86-64-v\d', 'processors with v\d microarchitecture']
   logs: [node, cluster]
-  meaning: the CPU lacks instructions that the program needs, as the default CPU type of some hypervisors does
-  repair: Give the virtual machine the CPU type `host`, or one with at least that level. It takes effect when the machine is next powered on.
+  meaning: the CPU lacks instructions that the program needs, which a VM's default CPU type can cause
+  repair: Give the virtual machine the CPU type `host`, or a type with the required x86-64 level. The change applies at the next power-on.
   effects: [harmless]
   source: Finsys/dockhand#119
 swap:
@@ -177,7 +177,7 @@ no-default-route:
   match: ['no default routes? found', 'unable to (select an ip from|find) default route']
   meaning: the host has no usable default route, from which RKE2 takes the node's address
   diagnose: ip route
-  repair: Add a default route. If the node has run before, first set `node-ip` to the address that it had, which an etcd member has to keep. Without a gateway, a route through a dummy interface is then enough.
+  repair: Add a default route. If the node has run before, first set `node-ip` to its old address, which an etcd member has to keep. Without a gateway, a route through a dummy interface is then enough.
   effects: [harmless]
   source: rancher/rke2-docs:docs/install/airgap.md
 address-not-on-host:

@@ -13,12 +13,12 @@ small-host:
   source: rancher/rke2-docs:docs/install/requirements.md
 clock:
   meaning: the host's clock is wrong or not synchronized, so certificates may seem not to be valid yet
-  repair: Synchronize the host's clock, for example with chrony. If it is right, correct this workstation's.
+  repair: Sync the host's clock, for example with chrony. If it is right, correct the workstation's clock.
   effects: [harmless]
   source: k3s-io/k3s:pkg/server/cert.go
 earlier-data:
   meaning: RKE2 has been started on this host before, and will reuse that data and those certificates
-  repair: If that start was for this cluster, keep the data, unless this is a server that etcd has removed since. Otherwise use a freshly installed host.
+  repair: Use a freshly installed host if the data is from another cluster, or if this server was removed from etcd. Otherwise keep the data.
   effects: [deletes]
   source: rancher/rke2-docs:docs/install/uninstall.md
 other-cluster:
@@ -38,7 +38,7 @@ network-manager:
   source: rancher/rke2-docs:docs/known_issues.md
 forwarding-file:
   meaning: a sysctl file turns forwarding off again whenever it is loaded after RKE2 has started
-  repair: Set that parameter to 1 in that file.
+  repair: Set forwarding to 1 in that file.
   effects: [harmless]
   source: rancher/rke2-docs:docs/known_issues.md
 vmxnet3:
@@ -53,7 +53,7 @@ address-not-chosen:
   source: k3s-io/k3s:pkg/util/net.go
 cluster-dns:
   meaning: the address of the cluster's DNS is outside the Service range, so Kubernetes refuses its Service
-  repair: Set `cluster-dns` to an address in `service-cidr` on every server, or remove it.
+  repair: On every server, remove `cluster-dns` or set it to an address in `service-cidr`.
   effects: [harmless]
   source: kubernetes/kubernetes:pkg/registry/core/service/ipallocator/interfaces.go
 ranges-overlap:

@@ -4,15 +4,15 @@ backup.file:
   policy: []
   meaning: The file cannot be read, is not a snapshot, is truncated, or does not match its hash.
   limit: >-
-    A snapshot may have 32 GiB. An archive may unpack to 128 MiB, or to 200 times its size if that
-    is more.
+    The maximum size of a snapshot is 32 GiB. A compressed snapshot may expand to 128 MiB or to 200
+    times its size, whichever is larger.
   repair: Copy the snapshot again, or verify another one.
   effects: [harmless]
 
 backup.database:
   policy: []
-  meaning: The copy is exact, but the database in it is corrupt or holds no cluster.
-  repair: Verify a snapshot of another server, and check the disk of the one that saved this one.
+  meaning: The file was copied correctly, but the database in it is corrupt or holds no cluster.
+  repair: Check the disk of this snapshot's server, and verify a snapshot of another server.
   effects: [harmless]
 
 backup.alarms:
@@ -23,15 +23,15 @@ backup.alarms:
 
 backup.bootstrap:
   policy: []
-  meaning: The saved token does not decrypt the snapshot's CAs and keys, or they are missing.
+  meaning: The snapshot's CAs and keys are missing, or the saved token does not decrypt them.
   repair: Use the server token that the cluster had when the snapshot was taken.
   effects: [harmless]
 
 backup.cas:
   policy: []
   meaning: >-
-    A CA in the snapshot is missing, has expired or does not match its key. If the token names
-    another CA, that is only a warning.
+    A CA in the snapshot is missing, has expired or does not match its key. A token with the hash of
+    a different CA only causes a warning.
   repair: Verify another snapshot, and check the CAs on the servers.
   effects: [harmless]
 
@@ -39,7 +39,8 @@ backup.encryption:
   policy: []
   meaning: >-
     A Secret cannot be read with the keys in the snapshot, so the restored API server would not
-    become ready. If its key is in a KMS or in your own configuration, the result is UNKNOWN.
+    become ready. If the Secret's key is in a KMS or in a custom encryption configuration, the
+    result is UNKNOWN.
   repair: >-
     Use a snapshot that was not taken during a key rotation, and back up external keys separately.
   effects: [harmless]
@@ -52,8 +53,8 @@ backup.newest:
 
 backup.identity:
   policy: []
-  meaning: The snapshot has another `kube-system` UID or another CA than this cluster.
-  repair: Find a snapshot of this cluster. After a rotation of the CA, take a new one.
+  meaning: The snapshot's `kube-system` UID or CA does not match this cluster.
+  repair: Find a snapshot of this cluster. After a CA rotation, take a new snapshot.
   effects: [changes-etcd]
 
 backup.losses:

@@ -3,18 +3,22 @@
 H15.mixed:
   policy: [settles, ended-by-upgrade]
   meaning: >-
-    The kubelets run different versions. One that is a minor version ahead of an API server may be
-    unable to start pods.
-  limit: It fails, except during the first {roll_mixed_versions} s of an open upgrade.
+    The kubelets run different versions. A kubelet that is a minor version ahead of an API server
+    may be unable to start pods.
+  limit: >-
+    It fails, except during the first {roll_mixed_versions} s of an upgrade that the suite is
+    tracking.
   repair: Finish the upgrade, one node at a time and servers first.
   effects: [stops-node]
 
 H15.inventory:
   policy: [settles, caused-by-replacement]
-  meaning: A node or etcd differs from the version or the description in the inventory.
+  meaning: >-
+    A node is not registered with the version or address in the inventory, or etcd's version differs
+    from the inventory.
   repair: >-
-    If the change was intended, update the inventory. Otherwise find out what made it, and do not
-    downgrade a server to match.
+    If the change was intended, update the inventory. Otherwise find its cause, and do not downgrade
+    a server to match.
   effects: [harmless]
 
 H15.binary:
@@ -29,16 +33,16 @@ H15.binary:
 
 H15.static-pod:
   policy: [settles, caused-by-restart]
-  meaning: A Kubernetes component runs another version than its node's kubelet.
+  meaning: A Kubernetes component runs a different version from its node's kubelet.
   repair: Look for an image override in RKE2's configuration, or finish the upgrade.
   effects: [stops-node]
 
 H15.rollout:
   policy: [settles, caused-by-restart]
   meaning: >-
-    Cilium or the Ceph driver has an unfinished rollout, or runs another version than the inventory
-    pins.
-  limit: A rollout that advances may take {transition} s.
+    Cilium or the Ceph driver has an unfinished rollout, or does not run the version that the
+    inventory pins.
+  limit: A rollout that is making progress may take {transition} s.
   repair: >-
     Repair the pod that holds up the rollout. If the new version is intended, update `versions` in
     the inventory.
@@ -46,14 +50,14 @@ H15.rollout:
 
 H15.roll-overdue:
   policy: [settles]
-  meaning: An upgrade or maintenance has been open for so long that it may have been forgotten.
-  limit: It is reported after {roll_mixed_versions} s.
+  meaning: An upgrade or maintenance is still unfinished, and may have been forgotten.
+  limit: The check reports this {roll_mixed_versions} s after the start.
   repair: Ask whoever opened the roll to finish it or to abandon it.
   effects: [starts]
 
 H15.skipped:
   policy: [settles, reports-skipped-node]
-  meaning: A roll has skipped this node, which is still behind the others.
+  meaning: An upgrade or maintenance has skipped this node, which is still behind the others.
   limit: There is no threshold, and it only warns.
   repair: >-
     Give the node the same upgrade or maintenance, or remove it from the cluster and the inventory.
@@ -112,8 +116,8 @@ H16.condition:
   accepted_with: [next.nodes, after.nodes]
   meaning: A node has a condition that names a problem, such as DiskPressure.
   repair: >-
-    Free the resource or repair the component that the condition names. Whatever set the condition
-    then clears it.
+    Free the resource or repair the component that the condition names. The condition then clears
+    automatically.
   effects: [harmless]
 
 H16.flapping:
@@ -139,8 +143,8 @@ H16.taint:
   policy: [settles, keeps-grace-period, caused-by-restart]
   accepted_with: [next.nodes, after.nodes]
   meaning: >-
-    A node keeps a taint that should be temporary. Its cloud provider or a driver has not
-    initialized it, an autoscaler has not removed it, or it is marked as shut down.
+    A node keeps a taint that should be temporary. The node is waiting for initialization by a cloud
+    provider or driver, is waiting for removal by an autoscaler, or is marked as shut down.
   limit: An agent that joins or leaves may have the taint for {transition} s.
   repair: >-
     Repair the controller that should remove the taint or the node, such as the cloud controller
@@ -156,8 +160,8 @@ H17.crash-loop:
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A container keeps exiting soon after it starts.
   limit: >-
-    It fails in CrashLoopBackOff, or after more than {pod_restarts} restarts of a container that
-    fails quickly.
+    It fails if the container is in CrashLoopBackOff, or has restarted more than {pod_restarts}
+    times and has just crashed again.
   diagnose: >-
     Read the pod's events and the log of the container's previous run, and find out what last
     changed.
@@ -190,7 +194,9 @@ H17.ignored:
     A node is Ready, but its kubelet has written no status for a pod that is bound to it. The
     kubelet's watch can stall after a restore of etcd, or after a server has come back with old
     data.
-  limit: It fails once the kubelet has renewed its Lease for two minutes since the pod was bound.
+  limit: >-
+    It fails if the pod has no status after two minutes, although the kubelet still renews its
+    Lease.
   repair: Restart RKE2 on the node, and then its kube-proxy and CNI, which may be stale too.
   effects: [stops-node]
 
@@ -198,7 +204,7 @@ H17.terminating:
   policy: [caused-by-restart, caused-by-broken-cni, ended-by-chart-upgrade, workload]
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A deleted pod still exists.
-  limit: It fails {transition} s after the pod's grace period.
+  limit: It fails {transition} s after the pod's grace period has ended.
   repair: >-
     Bring back the pod's node, or the controller that owns its finalizer. Force the deletion only
     when you know that its containers have stopped.
@@ -207,12 +213,12 @@ H17.terminating:
 H17.restarts:
   policy: [counter, caused-by-restart, caused-by-waiting-chart, ended-by-chart-upgrade, workload]
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
-  meaning: A container has restarted in the last 24 hours, and no boot of its node explains it.
-  limit: Any restart warns, and more than {pod_restarts} fail.
+  meaning: A container has restarted in the last 24 hours, and not because its node rebooted.
+  limit: It warns about any restart, and fails above {pod_restarts} restarts.
   diagnose: Look at how the container last ended, and at whether the node has rebooted.
   repair: >-
-    Look at how the container last ended, and correct its error, memory limit or liveness probe.
-    If all pods of a node have restarted, find out whether the node keeps rebooting.
+    See why the container last exited, and correct its error, memory limit or liveness probe. If all
+    pods of a node have restarted, find out whether the node keeps rebooting.
   effects: [changes-etcd]
 
 H17.static-pod:
@@ -250,11 +256,12 @@ H18.no-leader:
   policy: []
   meaning: >-
     The scheduler or the controller manager has no leader, so pods are not scheduled or replaced.
-  limit: It fails if the Lease is older than both {leader_lease_age} s and its own duration.
+  limit: >-
+    It fails if the leader's Lease has expired, and was last renewed over {leader_lease_age} s ago.
   diagnose: Read the component's log on each server.
   repair: >-
-    Correct the error in the component's log. It needs a valid certificate and an API server that
-    accepts writes.
+    Fix the error in its log. The component needs a valid certificate and an API server that accepts
+    writes.
   effects: [harmless]
 
 H19.missing:
@@ -275,8 +282,8 @@ H19.failed:
     Read the log of the chart's helm-install Job. Do not delete the HelmChart, which uninstalls the
     release.
   repair: >-
-    Correct the values in the chart or its HelmChartConfig that the log of its helm-install Job
-    rejects. Do not delete the HelmChart, which uninstalls it.
+    Correct the chart or HelmChartConfig values that the helm-install Job's log rejects. Do not
+    delete the HelmChart, because that uninstalls the chart.
   effects: [changes-etcd]
 
 H19.incomplete:
@@ -292,11 +299,11 @@ H19.incomplete:
 H19.release:
   policy: [caused-by-waiting-chart, ended-by-chart-upgrade]
   meaning: >-
-    Helm has failed, is stuck or has no release, so the chart is old, partly upgraded or not
-    installed. Its Job may complete all the same.
+    A chart's Helm release has failed, is stuck or is missing, even if its Job has completed. The
+    chart is outdated, partly upgraded or not installed.
   limit: >-
-    A release's first attempt may be pending for the chart's `timeout`, which is 5 minutes by
-    default. While the chart's Job runs, it may be pending for {transition} s.
+    Helm's first attempt counts as stuck after the chart's `timeout` (5 minutes by default). While
+    the Job is running, the check waits at least {transition} s.
   diagnose: >-
     Read the Job's log, which may take several tries because the controller keeps replacing the Job.
     Do not delete the HelmChart or set its failurePolicy to reinstall, because both uninstall the
@@ -309,7 +316,7 @@ H19.release:
 
 H19.loop:
   policy: []
-  meaning: Helm upgrades a chart again and again, which loads the API server and etcd.
+  meaning: Helm keeps upgrading a chart, which loads the API server and etcd.
   limit: It warns at 5 successful revisions within 3 minutes, or 9 within 30 minutes.
   repair: >-
     Find what keeps changing the HelmChart or its HelmChartConfig, such as a GitOps tool or
@@ -334,8 +341,8 @@ H20.volume:
   diagnose: >-
     Read the volume's events. It may have data that is still needed, so do not delete it yet.
   repair: >-
-    Correct the error that the storage driver reports in the volume's events. Check for data that is
-    still needed before deleting it.
+    Correct the error that the storage driver reports in the volume's events. Before deleting the
+    volume, check for data you need.
   effects: [changes-etcd]
 
 H20.released:
@@ -374,15 +381,17 @@ H20.driver:
 H20.monitors:
   policy: []
   meaning: A node cannot connect to Ceph's monitors.
-  limit: It fails if no monitor answers on a port within {ceph_port} s, and warns if only some do.
+  limit: >-
+    It fails if one of Ceph's ports is unreachable on every monitor, and otherwise warns. A
+    connection times out after {ceph_port} s.
   repair: Check the monitors, and the link, routes and firewall rules for the Ceph network.
   effects: [harmless]
 
 H20.ended-pod:
   policy: []
-  meaning: A pod of the Ceph driver has ended but was not removed.
+  meaning: A pod of the Ceph driver has terminated but was not removed.
   limit: There is no threshold, and it only warns.
-  repair: Delete the pod that has ended.
+  repair: Delete the terminated pod.
   effects: [stops]
 
 H20.space:
@@ -409,7 +418,8 @@ H20.volume-gone:
 
 H20.terminating:
   policy: [user-activity]
-  meaning: A claim was deleted, but a pod still uses it. It disappears when that pod ends.
+  meaning: >-
+    A claim was deleted, but a pod still uses it. The claim disappears when that pod terminates.
   limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
   repair: >-
     If its data is needed, copy it or set the volume's reclaim policy to Retain. Only then stop the
@@ -420,14 +430,17 @@ H20.replicas:
   policy: []
   accepted_with: [next.volumes, after.volumes]
   meaning: A Longhorn volume is faulted, or has fewer healthy replicas than it should.
-  limit: A faulted volume fails. A degraded one warns, and fails after {neglected} s.
+  limit: >-
+    It fails at once for a faulted volume. For a degraded volume, it warns at first and fails after
+    {neglected} s.
   repair: Bring back the node or the disk of the missing replica, or make room for a new one.
   effects: [starts]
 
 H21.no-endpoint:
   policy: [caused-by-broken-cni]
   meaning: >-
-    An admission webhook has no ready pod, so the API server rejects every request that it matches.
+    An admission webhook has no ready pod, so the API server rejects every request that the webhook
+    matches.
   limit: It fails unless the webhook's failurePolicy is Ignore.
   diagnose: >-
     Find out why the webhook's Service has no Ready pod, and whether its product was uninstalled.
@@ -440,8 +453,8 @@ H21.unreachable:
   policy: []
   meaning: The API server's calls to a required webhook fail, although its pods may be Ready.
   limit: >-
-    It fails if calls have failed and the webhook is still unreachable. It warns if the port is
-    open, but no call has succeeded yet.
+    It fails if calls have failed and the webhook is still unreachable. The check warns if the
+    webhook's port is open but no call has succeeded yet.
   repair: >-
     Make the webhook listen on its Service's target port, with a certificate that its caBundle
     trusts. If calls time out, check the pod network and the network policies.
@@ -449,11 +462,11 @@ H21.unreachable:
 
 H21.ca-bundle:
   policy: []
-  meaning: The CA by which the API server trusts a webhook has expired or expires soon.
+  meaning: The CA in a webhook's caBundle has expired or expires soon.
   limit: >-
-    It fails with fewer than {webhook_ca_days} days left. A CA that is valid for less than 89 days
-    in all needs to have only a tenth of that time left. A webhook with the failurePolicy Ignore
-    only causes a warning.
+    It fails with fewer than {webhook_ca_days} days left. If the CA's lifetime is under 89 days, the
+    limit is at most a tenth of that lifetime. A webhook with the failurePolicy Ignore only causes a
+    warning.
   repair: Renew the webhook's CA and certificate with the tool that installed it.
   effects: [changes-etcd]
 
@@ -488,7 +501,9 @@ H30.unavailable:
   meaning: >-
     A Deployment, StatefulSet or DaemonSet has fewer available pods than it wants, or a server has
     no kube-vip pod.
-  limit: It fails after {transition} s without progress, or when its controller reports a failure.
+  limit: >-
+    It fails after {transition} s without progress, or when the workload's controller reports a
+    failure.
   diagnose: Read the events of the workload, and the logs of its pods that are not Ready.
   repair: >-
     Repair the pods that are not Ready. If pods are missing, the workload's events name the quota,
@@ -520,7 +535,7 @@ H30.misscheduled:
   accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A DaemonSet has pods on nodes that should not run them.
   limit: It warns after {transition} s.
-  repair: Add a toleration or a label if the pods belong on those nodes, and otherwise delete them.
+  repair: If the pods belong on those nodes, add a toleration or label. Otherwise delete the pods.
   effects: [stops, changes-etcd]
 
 H30.add-on:
@@ -557,7 +572,7 @@ H31.no-endpoint:
     none.
   repair: >-
     Restore the Service if it is gone, and scale the DNS Deployment up if it has no pods. Otherwise
-    correct what their events and logs report, such as an error in the Corefile or a forwarding
+    fix what the pods' events and logs report, such as an error in the Corefile or a forwarding
     loop.
   effects: [changes-etcd]
 
@@ -574,17 +589,15 @@ H32.failed:
   limit: There is no threshold, and it only warns.
   diagnose: Read the log of the Job's pod. The finding ends when the failed Job is deleted.
   repair: >-
-    Correct the error in the log of its pod, run it again if it is needed, and delete the failed
-    Job.
+    Fix the error in the pod's log, run the Job again if it is needed, and delete the failed Job.
   effects: [changes-etcd]
 
 H32.running:
   policy: [caused-by-broken-cni, user-activity]
   meaning: A Job has been running for unusually long.
-  limit: It warns after the Job's own deadline, or else after {job_duration} s.
+  limit: It warns after the Job's deadline, or after {job_duration} s if the Job has none.
   repair: >-
-    Find out in its log whether it still advances. If it needs this long, give it an
-    `activeDeadlineSeconds`.
+    Check the Job's log for progress. If the Job needs this long, set its `activeDeadlineSeconds`.
   effects: [changes-etcd]
 
 H32.cron-job:
@@ -607,7 +620,9 @@ H33.pods:
 H33.overcommit:
   policy: []
   meaning: The pods' requests for CPU or memory would not fit on the other nodes if a node failed.
-  limit: It only warns. Static pods, DaemonSets and pods that are tied to their node do not move.
+  limit: >-
+    It only warns. It does not count the failed node's static pods, DaemonSet pods or other pods
+    that cannot move.
   repair: Add a node, or lower the requests that exceed what the pods use.
   effects: [changes-etcd]
 
@@ -627,11 +642,13 @@ H33.quota:
 
 H33.autoscaler:
   policy: []
-  meaning: A HorizontalPodAutoscaler cannot scale, stays at its maximum, or misses its target.
+  meaning: >-
+    A HorizontalPodAutoscaler cannot scale, stays at its maximum, or does not reach its desired
+    number of replicas.
   limit: It warns after {transition} s.
   repair: >-
-    Raise `maxReplicas` if it is at its maximum. Otherwise make sure that its target exists, has
-    resource requests and has metrics.
+    Raise `maxReplicas` if it was reached. Otherwise check that the scaled workload exists and has
+    resource requests and metrics.
   effects: [changes-etcd]
 
 H33.disruption-budget:
@@ -692,8 +709,8 @@ H34.pod-start:
   policy: []
   meaning: A kubelet is slow to start or update pods.
   limit: >-
-    It warns if more than {kubelet_slow_percent} % of the starts and updates may have taken over
-    {pod_sync} s.
+    It warns if more than {kubelet_slow_percent} % of the starts and updates are estimated to take
+    over {pod_sync} s.
   repair: Look in the pods' events for slow image pulls, volume mounts or network setup.
   effects: [harmless]
 
@@ -719,8 +736,8 @@ H35.not-ready:
   meaning: The API server on one server is not ready.
   diagnose: Read its failed readiness checks and RKE2's journal. Stop no other server meanwhile.
   repair: >-
-    Repair what its readiness check or RKE2's journal names, which is often the local etcd member.
-    Stop no other server meanwhile.
+    Repair the cause in its readiness check or RKE2's journal, often the local etcd member. Stop no
+    other server meanwhile.
   effects: [starts]
 
 H35.errors:
@@ -742,10 +759,10 @@ H35.terminated:
 
 H35.client-errors:
   policy: [caused-by-key-rotation]
-  meaning: An API server's own requests get server errors.
+  meaning: Requests that an API server itself sends get 5xx errors.
   limit: >-
     It warns above {api_error_percent} % of a day's requests. A GET with status 500 does not count,
-    because every start of the server causes those.
+    because such errors occur whenever the API server starts.
   repair: >-
     Find the webhook or the aggregated API that fails in the API server's log, and repair its pods.
   effects: [changes-etcd]
@@ -753,7 +770,7 @@ H35.client-errors:
 H35.aggregated:
   policy: []
   meaning: Aggregated APIs, such as that of metrics-server, were repeatedly unavailable.
-  limit: It warns above {aggregated_api_errors} times in 24 hours.
+  limit: It warns above {aggregated_api_errors} such errors in 24 hours.
   repair: >-
     Find out why the pods behind the APIService restart, or why this server does not always reach
     them.
@@ -764,8 +781,8 @@ H35.vip:
   meaning: kube-vip's address is on no server, or on several.
   limit: Exactly one server must hold it.
   repair: >-
-    Make sure that kube-vip runs on every server and can renew its Lease. Its log shows which server
-    is the leader; only that one may have the address.
+    Make sure that kube-vip runs on every server and can renew its Lease. Only the leader, which
+    kube-vip's log names, may have the address.
   effects: [starts]
 
 H36.terminating:
@@ -789,25 +806,25 @@ H37.node-gone:
   meaning: >-
     A node of the inventory, or one that an earlier run discovered, is no longer in the cluster.
   repair: >-
-    Join the node again. If it was removed on purpose, update the inventory, or with --ssh run once
-    with --forget=NAME.
+    Rejoin the node. If it was removed on purpose, update the inventory. If you use --ssh, add
+    --forget=NAME once.
   effects: [starts]
 
 H37.role:
   policy: []
-  meaning: A node has another role than the inventory says.
+  meaning: A node's role does not match the inventory.
   repair: Correct the node's role in the inventory, or find out who installed it differently.
   effects: [harmless]
 
 H37.address:
   policy: []
-  meaning: A node has another address than the inventory says.
-  repair: Update the inventory, or give the node its address back and fix it with `node-ip`.
+  meaning: A node's address does not match the inventory.
+  repair: Update the inventory, or give the node its address back and pin it with `node-ip`.
   effects: [harmless]
 
 H37.cni:
   policy: []
-  meaning: The cluster runs another network plugin than the inventory says.
+  meaning: The cluster's network plugin does not match the inventory.
   repair: Correct `network.cni` in the inventory, or find out who changed the plugin.
   effects: [harmless]
 
@@ -830,8 +847,8 @@ H37.profile:
   meaning: A server's CIS profile differs from the inventory.
   repair: >-
     If the server was changed on purpose, update the inventory. Do not simply add `profile` to a
-    server: RKE2 will not start without the etcd user and the CIS kernel settings, and the profile's
-    Pod Security and network policies can block workloads. Removing it weakens Pod Security.
+    server: RKE2 will not start without the etcd user and the CIS kernel settings, and the CIS Pod
+    Security and network policies can block pods. Removing `profile` weakens Pod Security.
   effects: [harmless]
 
 H37.part-added:
@@ -846,14 +863,14 @@ H37.part-gone:
   meaning: >-
     A product of the inventory, or one that an earlier run discovered, is no longer installed.
   repair: >-
-    Install it again. If it was removed on purpose, remove it from `parts`, or with --ssh run once
-    with --forget=NAME.
+    Reinstall it. If it was removed on purpose, remove it from `parts`. If you use --ssh, add
+    --forget=NAME once.
   effects: [changes-etcd]
 
 H37.scaled-down:
   policy: []
-  meaning: An agent that an autoscaler may remove is gone.
-  limit: Only the first run that misses the agent warns.
+  meaning: An agent node is gone, possibly because an autoscaler removed it.
+  limit: It warns only in the first run after the removal.
   repair: If no autoscaler removed the node, find out who did.
   effects: [harmless]
 
@@ -870,7 +887,8 @@ H38.selector:
   policy: [keeps-grace-period]
   meaning: >-
     A Service that gets traffic from outside selects no pod, and no workload would create one.
-  limit: It warns once the Service is {transition} s old, unless an operator owns it.
+  limit: >-
+    It warns once the Service is {transition} s old, unless a Kubernetes operator owns the Service.
   repair: Make the selector match the labels of the pods, or deploy the workload that is missing.
   effects: [changes-etcd]
 
@@ -883,7 +901,7 @@ H38.backend:
 
 H38.ingress-class:
   policy: [keeps-grace-period]
-  meaning: An Ingress has no IngressClass that exists, so probably no controller serves it.
+  meaning: An Ingress matches no existing IngressClass, so probably no controller serves it.
   limit: It warns once the Ingress is {transition} s old.
   repair: Set `ingressClassName` to a class that exists, or install the controller of its class.
   effects: [changes-etcd]
@@ -893,8 +911,8 @@ H38.gateway:
   meaning: A Gateway or one of its listeners is not programmed, so it may accept no traffic.
   limit: It warns after {transition} s.
   repair: >-
-    Correct what its conditions name. If it is waiting for a controller, check that its GatewayClass
-    exists and that the controller of that class is running.
+    Fix what the Gateway's conditions report. If it is waiting for a controller, check that its
+    GatewayClass exists and that the controller is running.
   effects: [changes-etcd]
 
 H38.route:

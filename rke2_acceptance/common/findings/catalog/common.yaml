@@ -12,8 +12,8 @@ unknown:
 
 more:
   policy: []
-  meaning: The check has further findings of the same level, which are only counted.
-  limit: A check lists 50 findings of each level.
+  meaning: The check has more findings than it can list, so it only counts the rest.
+  limit: A check lists at most 50 findings of each severity.
   repair: Repair the listed findings, which often share a cause with the others.
   effects: [harmless]
 
@@ -24,13 +24,15 @@ tenants:
     warning.
   limit: There is no threshold, and it only warns.
   repair: >-
-    Tell the owners of these namespaces. To make their problems fail, add the namespaces to
+    Tell the namespace owners. To make such problems fail the check, add the namespaces to
     `health.platform_namespaces`.
   effects: [harmless]
 
 left-out:
   policy: []
-  meaning: A check failed in an earlier run, and the part that it checks has since been removed.
-  limit: Only the first run without the part fails.
-  repair: Restore the part, or run the checks again if it was removed on purpose.
+  meaning: >-
+    A check failed in an earlier run, and the component that it checks, such as Argo CD, has since
+    been removed.
+  limit: Only the first run after the removal fails.
+  repair: Restore the component. If it was removed on purpose, re-run the checks.
   effects: [starts, changes-etcd]

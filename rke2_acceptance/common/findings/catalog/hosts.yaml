@@ -2,7 +2,7 @@
 
 H1.not-yet-valid:
   policy: []
-  meaning: A certificate of the node starts in the future, so its peers reject it.
+  meaning: A certificate of the node is not valid yet, so other nodes reject it.
   repair: >-
     Correct the node's clock. If the certificate was issued while the clock was wrong, rotate the
     node's certificates.
@@ -29,8 +29,8 @@ H1.probe-expiry:
     It warns from {certificate_warn_days} days before expiry, and fails with fewer than
     {certificate_fail_days} days left.
   repair: >-
-    Rotate that service's certificates in Rancher. Or, on one server at a time, move its .crt and
-    .key aside and stop its container. Neither a restart of RKE2 nor its own rotation renews it.
+    Rotate the component's certificates in Rancher. Or, on one server at a time, move its .crt and
+    .key aside and stop its container. RKE2's restarts and rotations do not renew these files.
   effects: [stops, deletes]
 
 H2.expiry:
@@ -60,10 +60,10 @@ H4.expiry:
   policy: [repaired-by-certificate-rotation]
   meaning: >-
     The client certificate in the admin host's kubeconfig has expired or expires soon. RKE2 never
-    renews a copy.
+    renews a copied kubeconfig.
   limit: >-
-    It fails with fewer than {certificate_fail_days} days left. A run without SSH checks its own
-    kubeconfig instead, and only warns.
+    It fails with fewer than {certificate_fail_days} days left. Without SSH, the suite checks the
+    kubeconfig that it uses instead, and only warns.
   repair: Copy rke2.yaml from a server again, and set its `server` to the cluster's API endpoint.
   effects: [harmless]
 
@@ -95,7 +95,9 @@ H5.disabled:
 H5.overdue:
   policy: []
   meaning: A server has no snapshot, or its newest one is older than its schedule allows.
-  limit: It fails {snapshot_grace} s after a snapshot was due. A new server only warns.
+  limit: >-
+    It fails {snapshot_grace} s after a snapshot was due. A new server whose first snapshot is not
+    due yet only causes a warning.
   repair: >-
     Check `etcd-snapshot-schedule-cron` and the journal of rke2-server, and take a snapshot with
     `rke2 etcd-snapshot save`.
@@ -130,11 +132,12 @@ H6.upload:
 H6.no-copy:
   policy: []
   meaning: >-
-    No recent etcd snapshot is known to exist outside the servers, so losing them may lose the
-    cluster.
+    No recent etcd snapshot is known to exist outside the servers, so you may have no backup if the
+    servers are lost.
   limit: >-
-    It warns if no place for copies is configured. Otherwise it fails if the newest copy is older
-    than both {snapshot_copy_age} s and what the snapshot schedule allows.
+    It fails if the newest copy is older than {snapshot_copy_age} s. A less frequent snapshot
+    schedule extends this limit. If neither S3 nor a directory for copies is configured, it only
+    warns.
   repair: >-
     Set `etcd-s3` in RKE2's configuration on the servers. Or copy the snapshots regularly to an
     admin host that is not a server, and name that directory as `operations.snapshots` in the
@@ -144,19 +147,19 @@ H6.no-copy:
 H6.token:
   policy: []
   meaning: >-
-    Snapshots were made with different server tokens. A restore needs the token of its snapshot.
+    Snapshots were made with different server tokens. A restore needs the token with which the
+    snapshot was made.
   limit: >-
     It fails if the servers' newest snapshots have different tokens, and warns if only older
     snapshots do.
-  repair: >-
-    Keep the earlier token until those snapshots are gone, and take a new snapshot on each server.
+  repair: Keep each old token until its snapshots are gone, and take a new snapshot on each server.
   effects: [changes-etcd]
 
 H6.saved-token:
   policy: []
   meaning: >-
-    The file that the inventory names as `controller.node_token` is missing, unreadable or
-    encrypted on this machine, so it is unknown whether the saved token can restore the snapshots.
+    The token file (`controller.node_token` in the inventory) is missing, unreadable or encrypted on
+    this machine. The suite cannot tell whether that token can restore the snapshots.
   limit: It only warns.
   repair: >-
     Save a private copy of a server's `/var/lib/rancher/rke2/server/token` as that file, or run
@@ -166,11 +169,11 @@ H6.saved-token:
 H6.unrestorable:
   policy: []
   meaning: >-
-    The saved token that the inventory names as `controller.node_token` is not the one with which
-    the newest snapshot was made. If the servers are lost, that snapshot cannot be restored.
+    The saved token (`controller.node_token` in the inventory) does not match the newest snapshot.
+    If the servers are lost, that snapshot cannot be restored.
   repair: >-
-    Keep the file for older snapshots, and save a server's `/var/lib/rancher/rke2/server/token` in
-    its place. After a rotation of the token, also take a new snapshot.
+    Keep the old token for older snapshots. Save a server's `/var/lib/rancher/rke2/server/token` as
+    the token file. After a token rotation, also take a new snapshot.
   effects: [changes-etcd]
 
 H7.nospace:
@@ -199,10 +202,10 @@ H7.growth:
 
 H7.fragmented:
   policy: []
-  meaning: Much of an etcd member's file is unused, but still counts towards the quota.
+  meaning: Much of an etcd member's database file is unused, but still counts towards the quota.
   limit: >-
-    It warns if less than {etcd_in_use_percent} % of the file is in use, unless the data in use is
-    at most {etcd_defragment_bytes} bytes.
+    It warns if less than {etcd_in_use_percent} % of the file is in use. A database with at most
+    {etcd_defragment_bytes} bytes of data is not reported.
   repair: Defragment one member at a time. A member does not respond while it is being defragmented.
   effects: [changes-etcd]
 
@@ -210,8 +213,8 @@ H7.error:
   policy: []
   meaning: An etcd member reports an error in its own status.
   repair: >-
-    Read the log of that etcd member. If it has no leader, bring back the other members or its
-    connection to them on TCP 2380.
+    Read the etcd member's log. If the member has no leader, bring back the other members or let it
+    reach them on TCP 2380.
   effects: [starts]
 
 H7.alarm:
@@ -245,9 +248,9 @@ H8.member:
     An etcd member lags behind, is left over from a removed server, or disagrees with the others
     about the cluster or its leader.
   repair: >-
-    Check that member's log, its disk and its connection to the others on TCP 2380. Restart no other
-    server until it has caught up. A removed member never does, and `rke2-acceptance health H10`
-    shows how its server joins again.
+    Check the member's log, disk and connection to its peers on TCP 2380. Restart no other server
+    until the member has caught up. A removed member cannot catch up: `rke2-acceptance health H10`
+    shows how to rejoin.
   effects: [starts]
 
 H8.alarm:
@@ -263,7 +266,7 @@ H9.fsync:
   meaning: etcd's writes to its log are slow, which delays every change and can cause elections.
   limit: >-
     It warns if more than {etcd_slow_percent} % of the writes take over {etcd_fsync_warn} s, and
-    fails if as many take over {etcd_fsync_fail} s.
+    fails if the same share takes over {etcd_fsync_fail} s.
   repair: Move other I/O off etcd's disk, or give etcd a dedicated SSD.
   effects: [harmless]
 
@@ -286,9 +289,9 @@ H9.slow-requests:
   policy: []
   meaning: etcd answers or applies requests slowly.
   limit: >-
-    It warns if more than {etcd_slow_percent} % of the requests take over {etcd_request_warn} s. It
-    also warns if etcd has applied that share of its requests slowly in 24 hours, and those are more
-    than {etcd_slow_applies} requests.
+    It warns if more than {etcd_slow_percent} % of the requests take over {etcd_request_warn} s. The
+    check also warns if etcd counts over {etcd_slow_applies} slow applies in 24 hours, and they
+    exceed the same share of its requests.
   repair: Look for clients that list many objects, and for a saturated disk or CPU on the server.
   effects: [harmless]
 
@@ -297,14 +300,14 @@ H9.failed-requests:
   meaning: etcd answers requests with server errors.
   limit: It warns above {etcd_failed_requests_percent} % of the requests.
   repair: >-
-    Look in the member's log for timeouts and lost leaders, and relieve the disk or the link that
-    causes them.
+    Look in the member's log for timeouts and leader changes, and reduce the load on the slow disk
+    or link.
   effects: [harmless]
 
 H9.elections:
   policy: [counter]
   meaning: etcd has changed its leader. Writes pause during each election.
-  limit: Any election warns, and more than {etcd_elections} in 24 hours fail.
+  limit: It warns about any election, and fails above {etcd_elections} elections in 24 hours.
   repair: >-
     Unless servers were restarted, find out what competes with etcd for its disk, CPU or network.
   effects: [harmless]
@@ -328,7 +331,7 @@ H10.stopped:
 
 H10.unresponsive:
   policy: [caused-by-restart]
-  meaning: etcd on a server lets requests time out, even those from its own host.
+  meaning: Requests to etcd on a server time out, even from the server itself.
   repair: >-
     If the process is stopped (state T), resume it with SIGCONT. If it waits for its disk (state D),
     repair the disk. Stop no other server until this member is back.
@@ -336,7 +339,7 @@ H10.unresponsive:
 
 H10.unreachable:
   policy: [caused-by-restart]
-  meaning: The other etcd members cannot reach a server, and its host cannot be queried either.
+  meaning: The other etcd members cannot reach a server, and neither can the suite.
   repair: >-
     Check the machine's power, console and network. Stop no other server until this one is back.
   effects: [starts]
@@ -346,21 +349,21 @@ H10.quorum:
   meaning: Too few etcd members are running and connected to elect a leader, so the API is down.
   limit: More than half of the members must run.
   repair: >-
-    Start the stopped members again. Do not remove a member or reset the cluster. If a majority is
-    lost for good, power it off and run `rke2-acceptance restore before`, which offers --keep-data
+    Start the stopped members. Do not remove a member or reset the cluster. If a majority is lost
+    for good, power off the lost servers and run `rke2-acceptance restore before`. Add --keep-data
     to keep a survivor's data. Restore a snapshot only if no server has intact data.
   effects: [starts]
 
 H10.member:
   policy: [caused-by-restart]
   meaning: >-
-    The healthy, voting members of etcd do not match the servers. One is missing, unhealthy, still a
-    learner or left over.
+    The healthy, voting members of etcd do not match the servers. A member is missing, is unhealthy,
+    is still a learner, or belongs to a removed server.
   limit: Each server that runs etcd must have exactly one member.
   repair: >-
-    Bring back the member's server, or let a learner catch up. A server whose member was removed has
-    to join again, without its old database and with a `server` that names a member. Remove a member
-    only if its server is gone for good, after a snapshot and while the others are healthy.
+    Bring back the member's server, or let a learner catch up. A server whose member was removed
+    must rejoin without its old database, with `server` pointing to a current member. Remove a
+    member only if its server is gone for good, after a snapshot and while the others are healthy.
   effects: [starts, deletes, changes-etcd]
 
 H10.alarm:
@@ -374,7 +377,8 @@ H10.alarm:
 H10.even:
   policy: []
   meaning: >-
-    etcd has an even number of members, which survives no more failures than one member fewer would.
+    etcd has an even number of members. Four members, for example, tolerate no more failures than
+    three.
   limit: There is no threshold, and it only warns.
   repair: Add one more server with etcd.
   effects: [starts, changes-etcd]
@@ -405,14 +409,15 @@ H11.inodes:
   policy: []
   meaning: A file system that RKE2 writes to has few inodes left, so soon no file can be created.
   limit: It fails below {disk_free_percent} % free.
-  repair: Find the workload that creates many small files, and remove those that it no longer needs.
+  repair: Find the workload that creates many small files, and remove the files it no longer needs.
   effects: [harmless]
 
 H11.disk-filling:
   policy: []
   meaning: A file system will soon be full if it keeps filling at this rate.
   limit: >-
-    It warns if less than {disk_forecast_percent} % is free and it will be full within {forecast} s.
+    It warns if less than {disk_forecast_percent} % is free and the file system will be full within
+    {forecast} s.
   repair: >-
     Find the directory that is growing and limit what writes to it, or enlarge the file system.
   effects: [harmless]
@@ -431,7 +436,7 @@ H12.skew:
   meaning: >-
     A node's clock differs from the workstation's. Certificates, tokens and Leases depend on the
     time.
-  limit: It fails above {clock_skew} s.
+  limit: It fails if the difference exceeds {clock_skew} s.
   repair: >-
     Give the node a time server that it can reach. If all nodes differ by the same amount, check
     this machine's clock first.
@@ -474,13 +479,13 @@ H13.stopped:
   meaning: The unit of RKE2 or keepalived is not running on a node.
   diagnose: Read the unit's journal from its last start.
   repair: >-
-    Unless it was stopped for maintenance or a restore, correct the last error in its journal and
-    start the unit.
+    Unless the unit was stopped for maintenance or a restore, fix the last error in its journal and
+    start it.
   effects: [starts]
 
 H13.runtime:
   policy: [caused-by-restart]
-  meaning: RKE2 is running on a node, but its containerd refuses requests or lets them time out.
+  meaning: RKE2 is running on a node, but requests to its containerd are refused or time out.
   repair: >-
     If the process is stopped (state T), resume it with SIGCONT. If it waits for its disk (state D),
     repair the disk. Otherwise restart RKE2 on this node, while the other servers are healthy.
@@ -496,10 +501,9 @@ H13.restarts:
   policy: [counter, caused-by-restart]
   meaning: systemd keeps restarting RKE2 or keepalived.
   limit: >-
-    It fails above {service_restarts} restarts in 24 hours. During the first day of the apply log,
-    the suite cannot tell when most restarts happened. It then also fails above
-    {service_total_restarts} restarts since the boot, if the last restart was within 24 hours and
-    the daily average is too high.
+    It fails above {service_restarts} restarts in 24 hours. Until the suite has tracked the restarts
+    for a day, it also uses the total since boot. A total above {service_total_restarts} fails the
+    check if the average per day exceeds the daily limit and the last restart was within 24 hours.
   diagnose: Read what the journal shows before each exit.
   repair: >-
     Repair the error that the journal shows before each exit. On a server, also check whether etcd
@@ -519,8 +523,9 @@ H13.configuration:
 H13.restore-guard:
   policy: [never-accepted]
   meaning: >-
-    RKE2's unit has the start guard of a restore that has not ended. Until the restore starts this
-    node, RKE2 does not come back after a crash, a restart or a reboot.
+    An unfinished restore has installed a start guard, a systemd drop-in that keeps RKE2 from
+    starting. Until the restore starts this node, RKE2 does not come back after a crash, a restart
+    or a reboot.
   limit: There is no threshold.
   repair: >-
     Start and stop nothing by hand. Run `rke2-acceptance restore status`, and finish or abandon the
@@ -531,17 +536,17 @@ H13.rancher-agent:
   policy: []
   meaning: >-
     rancher-system-agent is not working on a node that Rancher provisioned, so Rancher can neither
-    configure nor upgrade it.
+    configure nor upgrade the node.
   limit: It fails if the unit is stopped or not enabled, and warns if it is not installed.
   repair: >-
-    Read the unit's journal, and then enable and start it on one node at a time. It applies
-    Rancher's pending changes, which may restart RKE2.
+    Read the unit's journal, then enable and start the unit on one node at a time. Rancher's pending
+    changes then apply, and may restart RKE2.
   effects: [stops-node, starts]
 
 H14.container:
   policy: []
   meaning: A container was OOM-killed in the last 24 hours.
-  limit: It fails in kube-system, and warns elsewhere.
+  limit: It fails for a container in kube-system, and warns elsewhere.
   repair: Raise the container's memory limit, or find out why it needs more.
   effects: [changes-etcd]
 
@@ -550,8 +555,8 @@ H14.kernel:
   meaning: A node's kernel has OOM-killed a process in the last 24 hours.
   limit: There is no threshold, and it only warns.
   repair: >-
-    Find the process in the kernel's log. Raise its memory limit, or relieve the node if all of its
-    memory was in use.
+    Find the process in the kernel's log. Raise its memory limit, or move pods away if the node ran
+    out of memory.
   effects: [changes-etcd]
 
 H40.pids:
@@ -583,7 +588,7 @@ H40.conntrack:
   repair: >-
     Find the workload that opens the connections, or add a higher `conntrack-max-per-core=N` to
     `kube-proxy-arg` in the node's RKE2 configuration, which takes effect when RKE2 restarts.
-    Raising the sysctl net.netfilter.nf_conntrack_max helps at once, but every start overwrites it.
+    Raising the sysctl net.netfilter.nf_conntrack_max helps at once, but only until RKE2 restarts.
   effects: [harmless]
 
 H41.bond:
@@ -613,14 +618,14 @@ H41.forwarding:
   policy: []
   meaning: IP forwarding was turned off after RKE2 had started, which cuts off the node's pods.
   repair: >-
-    Turn it on with `sysctl -w`, and set it in /etc/sysctl.d too. Otherwise a hardening file or a
+    Turn forwarding on with `sysctl -w` and in /etc/sysctl.d. Otherwise a hardening file or a
     network manager such as Wicked turns it off again when the sysctls are reloaded.
   effects: [harmless]
 
 H41.io-errors:
   policy: [counter]
   meaning: The kernel has logged errors of a disk, a mounted volume or a file system.
-  limit: Any such error in the last hour fails.
+  limit: It fails for any such error in the last hour.
   repair: >-
     Find out which disk or volume the device is, and save its data. Repair or replace the storage
     behind it, and check the file system only while it is not mounted.
@@ -651,7 +656,7 @@ H42.load:
 
 H42.cpu:
   policy: [keeps-grace-period]
-  meaning: A node's CPUs have no reserve.
+  meaning: A node's CPUs are almost fully used.
   limit: It warns above a daily average of {cpu_busy_percent} %.
   repair: Give the busiest pods CPU requests that match their use, or add CPUs or nodes.
   effects: [changes-etcd]
@@ -660,7 +665,7 @@ H42.page-faults:
   policy: [keeps-grace-period]
   meaning: A node keeps reading memory pages back from disk.
   limit: It warns above a daily average of {major_faults_per_second} major faults per second.
-  repair: Add memory, or raise the limit of the container that is short of it.
+  repair: Add memory, or raise the memory limit of the affected container.
   effects: [changes-etcd]
 
 H42.disk-queue:

@@ -3,8 +3,8 @@
 network.blocked:
   policy: []
   meaning: >-
-    Neither TCP nor UDP passes between pods on some nodes. The message names a tunnel device,
-    a route or a forwarding entry that differs from a peer's.
+    Neither TCP nor UDP passes between pods on some nodes. If a tunnel device, route or forwarding
+    entry differs between nodes, the message names it.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
     fails.
@@ -20,7 +20,7 @@ network.forwarding:
 
 network.mtu:
   policy: []
-  meaning: Only packets of the pods' full MTU are lost.
+  meaning: Small packets pass between pods, but packets as large as the pods' MTU are lost.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
     fails.
@@ -58,14 +58,14 @@ network.loss:
   policy: []
   meaning: Some of the packets between pods are lost.
   limit: >-
-    It fails if two bursts in a row each lose 3 % of at least 250 datagrams, or if several probes
-    of a node keep alternating between passing and failing. It warns about one such probe.
+    It fails if two consecutive bursts of at least 250 UDP packets each lose 3 % or more. It also
+    fails if several probes of a node fail intermittently. A single intermittent probe is a warning.
   repair: Relieve or replace the link or the node, or enlarge the conntrack table.
   effects: [harmless]
 
 network.services:
   policy: []
-  meaning: Services fail from a node, although their pod answers.
+  meaning: A node cannot reach a Service, although the pod behind the Service responds.
   limit: A new Service may take {network_service} s to work.
   repair: Restart kube-proxy or its replacement on the node, and stop whatever removes its rules.
   effects: [stops]
@@ -99,7 +99,9 @@ network.dns:
 
 network.address:
   policy: []
-  meaning: Two test pods have the same address, or one lacks an IP version.
+  meaning: >-
+    Two test pods have the same address, or a test pod lacks an IPv4 or IPv6 address that it should
+    have.
   repair: >-
     Give each node a pod range of its own for every IP version. Drain a node before its range
     changes.
@@ -114,7 +116,7 @@ network.exhausted:
 network.lifetime:
   policy: []
   meaning: The test pods reached the end of their lifetime before the test had finished.
-  limit: It is UNKNOWN after {trial_lives} s.
+  limit: The pods exit after {trial_lives} s, and the result is then UNKNOWN.
   repair: Raise `limits.trial_lives` in the inventory.
   effects: [harmless]
 
@@ -138,7 +140,7 @@ network.node:
 network.pod:
   policy: []
   meaning: A node was not tested, because its test pod did not start or has stopped.
-  limit: It is UNKNOWN after at most {network_pod_ready} s.
+  limit: The suite waits up to {network_pod_ready} s for the pod, and then reports UNKNOWN.
   repair: Make sure that the node has room for one more pod and can pull the test's image.
   effects: [harmless]
 

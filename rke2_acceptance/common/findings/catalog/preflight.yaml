@@ -11,12 +11,14 @@ preflight.unknown:
 preflight.invalid-file:
   policy: []
   meaning: A file that RKE2 reads at its start, such as config.yaml or its unit, is not valid.
-  repair: Correct the file. The settings of that host are checked once it can be read.
+  repair: Correct the file. Until then, the host's settings cannot be checked.
   effects: [harmless]
 
 preflight.invalid-setting:
   policy: []
-  meaning: A setting has a value with which RKE2 or one of its components exits, or cannot serve the other nodes.
+  meaning: >-
+    A setting's value would make RKE2 or one of its components exit, or keep it from serving the
+    other nodes.
   repair: Correct the setting that the card names.
   effects: [harmless]
 
@@ -29,8 +31,8 @@ preflight.ignored-setting:
 
 preflight.removed-setting:
   policy: []
-  meaning: The release no longer accepts a setting.
-  limit: It fails, but only warns if the release is not known.
+  meaning: The host's RKE2 version no longer accepts a setting.
+  limit: It fails, but only warns if the RKE2 version is unknown.
   repair: Remove or replace the setting.
   effects: [harmless]
 
@@ -39,7 +41,7 @@ preflight.cgroup-v1:
   meaning: >-
     The host uses cgroup v1, on which the kubelet does not start by default from v1.35 on. SLES 15
     boots with cgroup v1 up to SP5.
-  limit: It fails, but only warns if the release is not known.
+  limit: It fails, but only warns if the RKE2 version is unknown.
   repair: Switch the host to cgroup v2, or add `fail-cgroupv1=false` to `kubelet-arg`.
   effects: [harmless]
 
@@ -51,20 +53,22 @@ preflight.named-file:
 
 preflight.kernel-parameters:
   policy: []
-  meaning: The CIS profile or `protect-kernel-defaults` needs other kernel parameters.
-  repair: Set the parameters that the card names, also in a sysctl file.
+  meaning: >-
+    The host's kernel parameters do not have the values that the CIS profile or
+    `protect-kernel-defaults` requires.
+  repair: Set the listed parameters, both now and in a sysctl file.
   effects: [harmless]
 
 preflight.etcd-user:
   policy: []
-  meaning: The `profile` needs the user and the group etcd, which the server lacks.
+  meaning: RKE2's `profile` setting requires a user and a group named etcd, which the server lacks.
   repair: Create the user and the group.
   effects: [harmless]
 
 preflight.shared-setting:
   policy: []
   meaning: A setting that must be equal on all servers differs from the first server's.
-  repair: Give the server the value of the first one.
+  repair: Use the same value as on the first server.
   effects: [harmless]
 
 preflight.address-family:
@@ -75,10 +79,10 @@ preflight.address-family:
 
 preflight.pod-range:
   policy: []
-  meaning: The pod range cannot give every node its own part, which is a /24 or a /64 by default.
+  meaning: The pod range cannot give every node its own subnet, which is a /24 or a /64 by default.
   limit: >-
-    If the range has too few parts but the network plugin may assign addresses by itself, it only
-    warns.
+    Having too few subnets is only a warning if the network plugin may assign pod addresses without
+    them.
   repair: >-
     Before the first start, choose a larger `cluster-cidr`, or set `node-cidr-mask-size` in
     `kube-controller-manager-arg`. Do not change either on a cluster that already runs.
@@ -94,43 +98,46 @@ preflight.no-etcd:
 
 preflight.etcd-member-removed:
   policy: []
-  meaning: A stopped server has the database of a member that etcd has removed.
+  meaning: A stopped server was removed from etcd, but still has its old etcd database.
   limit: >-
     It fails, but only warns if RKE2 has noticed the removal and `server` is set, because the server
     then joins afresh.
   repair: >-
     If the server should join again and the others have quorum, run rke2-killall.sh on it, move
-    server/db in its data directory aside, and make sure that `server` and `token` lead to the
-    others.
+    server/db in its data directory aside, and check that `server` and `token` are for this cluster.
   effects: [runs-killall, changes-etcd, deletes]
 
 preflight.shared-address:
   policy: []
   meaning: RKE2 would use the same address on several hosts.
-  limit: It fails, but only warns if `node-external-ip` is set, or while the settings are not known.
+  limit: >-
+    It fails, but only warns if `node-external-ip` is set, or if a host's RKE2 configuration is not
+    known yet.
   repair: On each of these hosts, set `node-ip` to the address at which the others reach it.
   effects: [harmless]
 
 preflight.token:
   policy: []
-  meaning: The node has no token, a malformed one, or one that the first server would reject.
+  meaning: The node's token is missing or malformed, or the first server would reject it.
   limit: It fails, but only warns if the first server has no token yet.
-  repair: Give the node the first server's token. An agent needs its `agent-token` if it has one.
+  repair: Give the node the first server's token. Agents need the server's `agent-token`, if set.
   effects: [harmless]
 
 preflight.node-name:
   policy: []
-  meaning: The node's name, in lower case, is not valid or is that of another host too.
+  meaning: The node's name, in lower case, is invalid or is also used by another host.
   limit: >-
-    It fails, but only warns while the settings are not known, because they may set `node-name`.
+    It fails, but only warns while the host's RKE2 configuration, which may set `node-name`, is
+    unknown.
   repair: Change the host name, or set `node-name` or `with-node-id`.
   effects: [harmless]
 
 preflight.name-taken:
   policy: []
-  meaning: The cluster has a Node or a node password of this name from another machine.
+  meaning: Another machine has already registered a Node or a node password under this host's name.
   limit: >-
-    It fails, but only warns while the settings are not known, because they may set `node-name`.
+    It fails, but only warns while the host's RKE2 configuration, which may set `node-name`, is
+    unknown.
   repair: Set another `node-name`, or replace the old node with `maintenance`.
   effects: [harmless]
 
@@ -143,25 +150,27 @@ preflight.all-tainted:
 
 preflight.version:
   policy: []
-  meaning: The host has another minor version of RKE2 than the first server.
+  meaning: The host and the first server have different minor versions of RKE2.
   limit: >-
-    It warns about a server that is one minor version apart, and an agent that is up to three
-    behind. Anything else fails.
+    It warns if a server differs by one minor version, or an agent is up to three minor versions
+    older. Any other difference fails the check.
   repair: Install the first server's version.
   effects: [deletes]
 
 preflight.server-url:
   policy: []
-  meaning: A joining node has no `server`, or it names the node itself or the API's port.
+  meaning: >-
+    A joining node's `server` setting is missing, points to the node itself, or uses the Kubernetes
+    API's port.
   limit: It fails, but only warns about a stopped server that has this cluster's etcd database.
   repair: Set `server` to https://ADDRESS:9345, with the address of a server or of the endpoint.
   effects: [harmless]
 
 preflight.server-port:
   policy: []
-  meaning: The port in `server` is not that of the supervisor.
+  meaning: The port in `server` is not 9345, through which nodes join.
   limit: It only warns, because a load balancer may forward that port.
-  repair: Use port 9345 in `server`, unless a load balancer forwards this port to it.
+  repair: Use port 9345 in `server`, unless a load balancer forwards to 9345.
   effects: [harmless]
 
 preflight.server-unreachable:
@@ -177,7 +186,9 @@ preflight.server-unreachable:
 
 preflight.server-ca:
   policy: []
-  meaning: The address in `server` answers with another CA than the token's or the first server's.
+  meaning: >-
+    The address in `server` presents a CA that differs from the first server's CA, or from the CA
+    hash in the token.
   repair: >-
     Point `server`, or the load balancer behind it, at this cluster's servers only, and copy the
     token from one of them.
@@ -185,10 +196,12 @@ preflight.server-ca:
 
 preflight.tls-san:
   policy: []
-  meaning: The certificate at `server` lacks that name, or is not from the cluster's CA.
+  meaning: >-
+    The address in `server` presents a certificate that does not cover that address, or is not from
+    the cluster's CA.
   limit: >-
-    If `server` does not answer yet, the suite checks `tls-san` in the servers' settings instead,
-    and only warns about an agent.
+    If the address is not reachable yet, the suite checks the servers' `tls-san` instead. A missing
+    name is then a failure for a joining server, and a warning for an agent.
   repair: >-
     Correct `server`, or add its name to `tls-san` on every server. A load balancer must pass TCP
     through, and must not terminate TLS.
@@ -196,7 +209,7 @@ preflight.tls-san:
 
 preflight.no-proxy:
   policy: []
-  meaning: RKE2 would send its traffic to other nodes through the unit's proxy.
+  meaning: RKE2 would send its traffic to other nodes through the HTTP proxy of its systemd unit.
   limit: There is no threshold, and it only warns.
   repair: >-
     Add the nodes' network and the name in `server` to NO_PROXY, in /etc/default/rke2-server or
@@ -205,7 +218,8 @@ preflight.no-proxy:
 
 preflight.registry:
   policy: []
-  meaning: The host has no image archive, and no registry or mirror with RKE2's images answers it.
+  meaning: >-
+    The host has no image archive, and cannot reach any registry or mirror with RKE2's images.
   limit: >-
     A request times out after {connect} s. On a host where RKE2 is not installed yet, the finding is
     only a warning.

@@ -5,8 +5,8 @@ H24.vip:
   meaning: keepalived's VIP is on no server, on several, or on the wrong node.
   limit: Exactly one server must hold it.
   repair: >-
-    If several servers hold it, allow VRRP (IP protocol 112) between them. Otherwise check
-    keepalived and its check script on the server that should hold it.
+    If several servers hold the VIP, allow VRRP (IP protocol 112) between them. Otherwise check
+    keepalived and its check script on the VIP's intended holder.
   effects: [harmless]
 
 H24.configuration:
@@ -55,7 +55,7 @@ H25.warning:
 
 H25.addresses:
   policy: []
-  meaning: A node is running out of pod addresses. Without any, it starts no pod.
+  meaning: A node is running out of pod addresses. When none are left, new pods cannot start.
   limit: It fails at {pod_addresses_used_percent} % in use.
   repair: Move pods to other nodes.
   effects: [stops]
@@ -95,8 +95,8 @@ H25.node:
   policy: [caused-by-restart]
   meaning: A node has no CiliumNode, so other nodes have no route to its pods.
   repair: >-
-    Make sure that cilium-operator runs, and then restart that node's Cilium pod, which registers it
-    again.
+    Make sure that cilium-operator runs, and then restart the node's Cilium pod to recreate the
+    CiliumNode.
   effects: [stops]
 
 H25.pod-cidr:
@@ -131,7 +131,7 @@ H26.lost-events:
 
 H27.not-installed:
   policy: [keeps-grace-period]
-  meaning: Argo CD is one of the cluster's parts, but its Application CRD does not exist.
+  meaning: The cluster should have Argo CD, but the Application CRD does not exist.
   limit: It fails, but only warns before the runbook has installed Argo CD.
   repair: Install Argo CD, or remove `argocd` from `parts` in the inventory.
   effects: [changes-etcd]
@@ -161,7 +161,7 @@ H27.deleting:
     {transition} s.
   repair: >-
     Find out whether the deletion was intended, because it can delete all of the Application's
-    resources. If it was, repair the resource that blocks it.
+    resources. If so, repair whatever blocks the deletion.
   effects: [changes-etcd]
 
 H27.error:
@@ -175,7 +175,7 @@ H27.warning:
   policy: [keeps-grace-period]
   meaning: An Application has a warning condition, such as a resource that two Applications share.
   limit: There is no threshold, and it only warns.
-  repair: Correct the resource that the condition names in Git.
+  repair: In Git, fix the resource that the condition names.
   effects: [changes-etcd]
 
 H27.unhealthy:
@@ -196,7 +196,8 @@ H27.out-of-sync:
   policy: [keeps-grace-period]
   meaning: An Application differs from Git.
   limit: >-
-    It fails if automated sync should have corrected it, and warns if it waits for a manual sync.
+    It fails if automated sync should have corrected the difference, and warns if the Application
+    waits for a manual sync.
   repair: >-
     Review the difference. Commit it to Git if it is intended, and otherwise sync the Application.
   effects: [changes-etcd]

@@ -53,7 +53,10 @@ class Metrics:
         return sum(value for text, value in self.series[name] if re.search(labels, text))
 
     def count(self, name: str, labels: str = "") -> float:
-        """Return `total` for a counter with labels, which is absent until it first increases."""
+        """Return `total` for a counter with labels, which is absent until it first increases.
+
+        A counter that the component does not export at all therefore counts as zero too.
+        """
         return self.total(name, labels) if name in self.series else 0
 
     @property

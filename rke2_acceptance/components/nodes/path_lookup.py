@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 _DEFAULT_PATH: Final = re.compile(rf"{RKE2}|{DATA_DIR}(?![\w-])")
 _SAFE_PATH: Final = re.compile(r"/[\w./@+-]+")
+"""Other paths, such as those with spaces, are not supported. The default is used instead."""
 
 
 def query_paths(startup: Startup, node: Node) -> Query[Rke2Paths]:

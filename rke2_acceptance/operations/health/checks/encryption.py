@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 # RKE2 creates this Secret in every cluster, so it serves as a sample of what etcd stores.
 _SAMPLE: Final = SecretRef("kube-system", "rke2-serving")
+"""If this Secret does not exist, H29 relies on the status that the servers report."""
 
 
 def check_encryption(ctx: HealthContext) -> Iterator[Finding]:

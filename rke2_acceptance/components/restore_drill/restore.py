@@ -34,6 +34,7 @@ from rke2_acceptance.components.control_plane.outage import (
     build_server_stop_steps,
     check_server_ports_closed,
 )
+from rke2_acceptance.components.control_plane.outage_coverage import has_floating_vip
 from rke2_acceptance.components.etcd.etcd import Etcd, get_member_list
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.identity import Identity
@@ -407,9 +408,15 @@ class RestoreDrill:
                 self.snapshot.cluster_identity,
                 Identity(self.cluster, client).cluster_id(self.first_server),
             ),
-            lambda: check_vip_on_preferred_server(self.vip.status(), self.cluster),
+            self._check_vip_holder,
             lambda: check_api_ready(self.api.readyz_through_vip()),
         )
+
+    def _check_vip_holder(self) -> Findings:
+        """Return findings unless the right server holds the VIP, or a load balancer serves it."""
+        if not has_floating_vip(self.cluster):
+            return ()
+        return check_vip_on_preferred_server(self.vip.status(), self.cluster)
 
     def _rejoin_peer(self, peer: Node, number: int) -> None:
         """Start the peer without a database and wait until it is a voting etcd member."""
@@ -447,7 +454,7 @@ class RestoreDrill:
             lambda: verification.check_members_rejoined(
                 self.etcd.membership(), self.old_member_names, self.cluster
             ),
-            lambda: check_vip_on_preferred_server(self.vip.status(), self.cluster),
+            self._check_vip_holder,
             lambda: check_api_ready(self.api.readyz_through_vip()),
             *(partial(check_units, node) for node in nodes),
             *(partial(check_pods, node) for node in nodes),

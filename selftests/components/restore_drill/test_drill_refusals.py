@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.host.machine import (
     SERVER_DB_DIR,
     EtcdRemnants,
@@ -472,6 +473,14 @@ def test_a_problem_after_the_reset_starts_no_further_server(
     servers.override(query, answer, on=on, after=f"lift {started}")
     error_type = InconclusiveError if query in {"lift", "signal"} else CheckFailedError
     assert_frozen(servers, error_type, message, list_changes_up_to(f"lift {started}"))
+
+
+def test_no_server_has_to_hold_the_address_of_a_load_balancer(servers):
+    cluster = servers.context.cluster
+    servers.context.cluster = replace(cluster, parts=cluster.parts - {Part.KEEPALIVED})
+    servers.override("vip", ("no server holds the VIP",))
+    run_drill(servers)
+    assert servers.changes == ALL_CHANGES
 
 
 def test_the_latch_and_the_first_server_s_mark_stay_until_the_other_guards_are_gone(servers):

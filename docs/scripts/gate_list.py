@@ -146,7 +146,7 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         sentences.append(f"This phase is BLOCKED until you have passed {gate_ids}.")
     if parts := select_procedure().step_requirements.get(phase):
         names = " and ".join(f"`{part}`" for part in sorted(parts))
-        sentences.append(f"The inventory's parts must include {names}.")
+        sentences.append(f"The phase applies only if the inventory lists {names} under `parts`.")
     yield " ".join(sentences) + "\n"
     if phase in _PHASE_NOTES:
         yield _PHASE_NOTES[phase]

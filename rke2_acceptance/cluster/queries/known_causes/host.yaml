@@ -71,7 +71,7 @@ both-units:
 cloud-setup:
   match: ['^\+ .*is-enabled --quiet nm-cloud-setup']
   other_line: 'control process exited|^\+ exit 1'
-  meaning: the unit refuses to start while nm-cloud-setup is enabled, which breaks the pod network
+  meaning: RKE2 refuses to start because nm-cloud-setup is enabled and can break the pod network
   repair: Disable nm-cloud-setup.service and nm-cloud-setup.timer.
   effects: [harmless]
   source: rancher/rke2-docs:docs/known_issues.md

@@ -31,9 +31,10 @@ _DO_NOT_RESET: Final = (
 )
 _RESTORE: Final = "If no server has intact data, see `rke2-acceptance restore --help`."
 _KEEP_DATA_OR_RESTORE: Final = (
-    "If a majority is lost for good, power it off and run `rke2-acceptance restore before`. It "
-    "prints the command with --keep-data, which keeps a survivor's data. Restore a snapshot only "
-    "if no server has intact data, because that loses the writes since it was taken."
+    "If a majority is lost for good, power off the lost servers and run "
+    "`rke2-acceptance restore before`. It prints the command with --keep-data, which keeps a "
+    "survivor's data. Restore a snapshot only if no server has intact data, because that loses "
+    "all later writes."
 )
 
 

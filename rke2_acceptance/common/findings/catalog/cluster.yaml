@@ -14,8 +14,8 @@ H15.mixed:
 H15.inventory:
   policy: [settles, caused-by-replacement]
   meaning: >-
-    A node is not registered with the version or address in the inventory, or etcd's version differs
-    from the inventory.
+    The cluster differs from the inventory: a node is missing, a node has another address or
+    version, or etcd has another version.
   repair: >-
     If the change was intended, update the inventory. Otherwise find its cause, and do not downgrade
     a server to match.

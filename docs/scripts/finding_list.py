@@ -136,7 +136,7 @@ def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str
             limit = _format_limit(entry)
             earlier_code = _find_earlier_code(limit, code, first_codes)
             if earlier_code and entry.limit_names:
-                limit = f"The limits of `{earlier_code}` apply."
+                limit = f"The thresholds are the same as for `{earlier_code}`."
             description += f" {limit}"
         repair = entry.repair
         if earlier_code := _find_earlier_code(repair, code, first_codes):

@@ -138,9 +138,9 @@ def check_argocd_manifest(pinned: Manifest | None, cluster: Cluster) -> Findings
     findings, unknown = [], []
     if len(recorded) < _MIN_DIGEST_LENGTH:
         message = f"`names:` has no `argocd_manifest_sha256` of {_MIN_DIGEST_LENGTH} digits or more"
-        unknown.append(
-            Finding(message, hint=Fix(f"add the digest from docs/gitops.md to {cluster.source}"))
-        )
+        page = "the infrastructure repository's docs/gitops.md"
+        hint = Fix(f"copy the digest from {page} to {cluster.source}")
+        unknown.append(Finding(message, hint=hint))
     elif not pinned.sha256.startswith(recorded):
         details = [path, f"SHA-256 {pinned.sha256}", f"recorded {recorded}"]
         findings.append(

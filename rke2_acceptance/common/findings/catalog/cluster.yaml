@@ -260,8 +260,8 @@ H18.no-leader:
     It fails if the leader's Lease has expired, and was last renewed over {leader_lease_age} s ago.
   diagnose: Read the component's log on each server.
   repair: >-
-    Fix the error in its log. The component needs a valid certificate and an API server that accepts
-    writes.
+    Fix the error in the component's log. The component needs a valid certificate and an API server
+    that accepts writes.
   effects: [harmless]
 
 H19.missing:

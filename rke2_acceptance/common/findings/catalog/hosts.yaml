@@ -316,7 +316,8 @@ H9.proposals:
   policy: []
   meaning: etcd could not commit some writes, usually during an election or without quorum.
   limit: It warns above {etcd_failed_proposals} failed writes in 24 hours.
-  repair: Find the member that was slow or unreachable at the time, and repair its disk or its link.
+  repair: >-
+    Find the member that was slow or unreachable when the writes failed, and repair its disk or link.
   effects: [harmless]
 
 H10.stopped:

@@ -1,5 +1,6 @@
 """Any operator can continue or end a restore, and nobody is led to a second reset."""
 
+import re
 import shlex
 from dataclasses import replace
 from pathlib import Path
@@ -172,6 +173,20 @@ def test_a_reset_by_hand_can_be_kept_by_following_the_manual(lab):
         lab.on(name, "systemctl start rke2-server")
         lab.pass_time(30)
     assert "No restore is open" in lab.step("abandon").headline
+    assert len({lab.world.get_etcd_cluster(host).key for host in lab.world.control_planes}) == 1
+
+
+def test_the_founding_server_rejoins_if_its_guard_is_removed_as_the_manual_says(lab):
+    lab.begin(server=SECOND)
+    lab.obey(lab.advance(until="reset"))
+    lab.pass_time(60)
+    (setting,) = re.findall(r"set `(server: \S+)` in `config.yaml`", MANUAL)
+    setting = setting.replace("RESTORED_SERVER", lab.world.hosts[SECOND].machine.address)
+    lab.on(FIRST, f"echo '{setting}' >> /etc/rancher/rke2/config.yaml")
+    for name in (SECOND, FIRST, THIRD):
+        lab.on(name, GUARD_REMOVAL)
+        lab.on(name, "systemctl start rke2-server")
+        lab.pass_time(30)
     assert len({lab.world.get_etcd_cluster(host).key for host in lab.world.control_planes}) == 1
 
 

@@ -108,6 +108,8 @@ def test_a_drill_shows_its_steps_the_effect_of_ctrl_c_and_its_undo(tmp_path):
     assert sorted(expected, key=text.index) == list(expected)
     assert "s of downtime so far.  Ctrl-C once = stop safely and undo." in text
     assert re.search(r"allowed [\d.]+ s. Undone: yes", latest_report(tmp_path))
+    assert "<b>stop</b>" in latest_report(tmp_path)
+    assert "<h3>servers</h3>" in latest_report(tmp_path)
     assert {"allowed", "outage"} <= set(re.findall(r'<rect class="(\w+)"', latest_report(tmp_path)))
 
 

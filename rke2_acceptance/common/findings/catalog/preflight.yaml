@@ -104,7 +104,7 @@ preflight.etcd-member-removed:
     then joins afresh.
   repair: >-
     If the server should join again and the others have quorum, run rke2-killall.sh on it, move
-    server/db in its data directory aside, and check that `server` and `token` are for this cluster.
+    server/db in its data directory aside, set `server` to a running server, and check `token`.
   effects: [runs-killall, changes-etcd, deletes]
 
 preflight.shared-address:

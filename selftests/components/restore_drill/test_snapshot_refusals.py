@@ -77,7 +77,7 @@ def test_a_copy_that_may_share_the_server_s_hardware_is_a_deviation(servers):
 def test_no_snapshot_is_taken_if_its_copy_would_be_on_a_server(servers):
     cluster = servers.context.cluster
     servers.context.cluster = replace(cluster, bastion=replace(cluster.bastion, name=CP02))
-    with pytest.raises(CheckFailedError, match="a server"):
+    with pytest.raises(CheckFailedError, match="a server: a copy there would be lost"):
         take_snapshot(servers)
     assert servers.changes == []
 

@@ -28,7 +28,8 @@ def test_it_runs_only_when_selected(selection):
 
 def test_explain_knows_the_test_and_its_codes(capsys):
     assert catalog.explain(["network.mtu"]) == 0
-    assert "Small packets pass between pods" in capsys.readouterr().out
+    meaning = "Small packets pass between pods, but packets as large as the pods' MTU are lost."
+    assert meaning in " ".join(capsys.readouterr().out.split())
     assert catalog.list_items(["network"]) == 0
     assert "Pods reach pods" in capsys.readouterr().out
 

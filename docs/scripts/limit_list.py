@@ -14,7 +14,7 @@ _PAGE_HEADER = """\
 
 # Limits
 
-Every timeout and threshold has a key, which you can set in the inventory. A message about a timeout
+You can set the timeouts and thresholds on this page in the inventory. A message about a timeout
 names its key. For example, this gives slow hosts 30 seconds for each command:
 
 ```yaml

@@ -312,8 +312,35 @@ def test_without_the_release_a_new_job_is_judged_by_its_log(monkeypatch, exit_co
     reader = build_reader([[build_pod("a", exit_code)]], [ERROR])
     target = "rke2_acceptance.operations.health.examination.object_reader.ObjectReader"
     monkeypatch.setattr(target, lambda _: reader)
-    findings = charts._check_logs(build_context(), [CHART], [build_job(0, is_complete=True)])
+    jobs = [build_job(0, is_complete=True)]
+    findings = charts._check_logs(build_context(), [build_chart()], jobs, [CHART])
     assert [finding.code for finding in findings] == codes
+
+
+@pytest.mark.parametrize(
+    ("had_job", "annotations", "log", "codes", "waits"),
+    [
+        (True, {}, ERROR, ["H19.release"], True),
+        (True, {}, "STATUS: deployed", [], True),
+        (True, {"helmcharts.helm.cattle.io/unmanaged": "true"}, ERROR, [], False),
+        (False, {}, ERROR, [], False),
+    ],
+)
+def test_without_the_release_a_deleted_job_is_judged_by_the_log_of_the_next(
+    monkeypatch, had_job, annotations, log, codes, waits
+):
+    reader = build_reader([[], [build_pod("next", 0)]], [log])
+    target = "rke2_acceptance.operations.health.examination.object_reader.ObjectReader"
+    monkeypatch.setattr(target, lambda _: reader)
+    monkeypatch.setattr(charts, "get_objects", lambda *_: [])
+    document = {
+        "metadata": build_metadata("app", 600, annotations=annotations),
+        "status": {"conditions": [{"type": "JobCreated", "status": str(had_job)}]},
+    }
+    chart = decode(json.dumps(document), HelmChart)
+    findings = charts._check_installations(build_context({}, status=403), [chart])
+    assert [finding.code for finding in findings] == codes
+    assert bool(reader.usage.seconds) is waits
 
 
 @pytest.mark.parametrize("status", [403, 500])

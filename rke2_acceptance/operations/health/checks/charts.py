@@ -116,7 +116,7 @@ def _check_installations(ctx: HealthContext, charts: list[HelmChart]) -> Iterato
     yield from _check_loops(ctx, releases)
     jobs = get_objects(ctx, Job)
     yield from _check_missing_releases(ctx, charts, jobs, releases.missing)
-    yield from _check_logs(ctx, releases.unreadable, jobs)
+    yield from _check_logs(ctx, charts, jobs, releases.unreadable)
     if releases.errors:
         raise InconclusiveError(releases.errors[0])
 
@@ -160,22 +160,30 @@ def _is_overdue(ctx: HealthContext, chart: PendingChart, job: Job) -> bool:
 
 
 def _check_logs(
-    ctx: HealthContext, names: Iterable[Reference], jobs: list[Job]
+    ctx: HealthContext, charts: list[HelmChart], jobs: list[Job], names: Iterable[Reference]
 ) -> Iterator[Finding]:
-    """Yield those of the charts whose Job is new and has logged a failure, but has exited 0."""
+    """Yield the named charts whose Job is new and has logged a failure, but has exited 0."""
     new_jobs = {str(job): job for job in jobs if seconds_since(ctx, job.started) < _NEW_JOB_SECONDS}
-    charts = [chart for chart in map(PendingChart, names) if str(chart.installer) in new_jobs]
-    if ctx.is_speculative or not charts:
+    # The Jobs may have been listed after the controller deleted one and before it created the next.
+    pending = list_pending_charts((chart for chart in charts if not chart.is_unmanaged), jobs, {})
+    between_jobs = {chart.name for chart in pending if not (chart.job or chart.failure)}
+    suspects = [
+        chart
+        for chart in map(PendingChart, names)
+        if str(chart.installer) in new_jobs or chart.name in between_jobs
+    ]
+    if ctx.is_speculative or not suspects:
         return
     # The examination takes time to import, and most runs never need it.
     from rke2_acceptance.operations.health.examination.helm_log import find_failed_attempt  # noqa: PLC0415
     from rke2_acceptance.operations.health.examination.object_reader import ObjectReader  # noqa: PLC0415
 
     reader = ObjectReader(ctx)
-    for chart in charts:
+    for chart in suspects:
+        job = new_jobs.get(str(chart.installer))
         # The release is already reported as not checked.
         with suppress(InconclusiveError):
-            attempt = find_failed_attempt(reader, chart.installer, new_jobs[str(chart.installer)])
+            attempt = find_failed_attempt(reader, chart.installer, job)
             if attempt and attempt.has_exited_zero:
                 yield _build_release_finding(chart, "the Job has exited 0 after an error of Helm")
 

@@ -50,6 +50,8 @@ def test_watch_does_not_complete_a_roll_whose_check_fails(player, tmp_path):
         "cluster": "ha",
         "setup": [f"maintenance before restart agent-1 --checks={check}"],
         "then": ["maintenance watch"],
+        # The gate waits only if its first attempt ends within the limit, also on a busy machine.
+        "with": {"faults": [{"limit": {"name": "roll_recovery", "value": 15}}]},
         "stops": {"after.checks": "FAIL"},
         "says": ["after.checks: waiting", "Ceph is HEALTH_WARN"],
     }

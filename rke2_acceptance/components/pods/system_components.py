@@ -259,7 +259,9 @@ def _build_not_ready_finding(component: str, pod: Pod) -> Finding:
     kubectl = f"kubectl -n {sanitize(pod.namespace, _MAX_TEXT_LENGTH)}"
     hint = f"{kubectl} describe pod {name}"
     if pod.phase == "Running" and not pod.deleting:
-        hint = f"{kubectl} logs {name}{' --previous' if pod.restarts else ''}"
+        # The plain log of a container that does not run is already that of its last attempt.
+        runs_again = pod.restarts and not any(container.reason for container in pod.containers)
+        hint = f"{kubectl} logs {name}{' --previous' if runs_again else ''}"
     detail = f"pod `{name}` on {node or 'no node'} is {format_pod_state(pod)}"
     observed = f"{component} is not Ready{node and f' on {node}'}"
     return Finding(observed, where=node, details=[detail], hint=Diagnose(hint))

@@ -327,7 +327,7 @@ def test_without_the_release_a_new_job_is_judged_by_its_log(monkeypatch, exit_co
     ],
 )
 def test_without_the_release_a_deleted_job_is_judged_by_the_log_of_the_next(
-    monkeypatch, had_job, annotations, log, codes, waits
+    monkeypatch, *, had_job, annotations, log, codes, waits
 ):
     reader = build_reader([[], [build_pod("next", 0)]], [log])
     target = "rke2_acceptance.operations.health.examination.object_reader.ObjectReader"

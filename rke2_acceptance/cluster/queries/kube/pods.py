@@ -214,6 +214,13 @@ class PodSummary(Reference, frozen=True, kw_only=True):
     def __hash__(self) -> int:
         return hash(self.uid)
 
+    def format_logs_command(self, container: ContainerStatus, *, previous: bool) -> str:
+        """Return the command that shows a container's log, or that of its last ended attempt."""
+        # Unless the container runs, its plain log is already that of the last attempt. With
+        # `--previous`, the kubelet may look for the attempt before that one, which it has deleted.
+        options = ["--previous"] if previous and container.state.running else []
+        return self.kubectl("logs", *options, "-c", container.name)
+
     @property
     def cpu(self) -> float:
         """Return the cores that it requests."""

@@ -359,7 +359,7 @@ def _build_finding(code: str, pod: PodSummary, message: str, **fields: Any) -> F
     if restarted := next(
         (container for container in pod.containers if container.restart_count), None
     ):
-        diagnose.append(pod.kubectl("logs", "--previous", "-c", restarted.name))
+        diagnose.append(pod.format_logs_command(restarted, previous=True))
     defaults: dict[str, Any] = {
         "diagnose": tuple(diagnose),
         "cause": workload_cause(pod.workload),

@@ -236,8 +236,7 @@ class ObjectReader:
             raise InconclusiveError(f"the API answered HTTP {result.status}")
         if len(result.body) >= MAX_LOG_BYTES:
             raise InconclusiveError(f"its last lines exceed {MAX_LOG_BYTES // 1024} KiB")
-        options = ["--previous"] if previous else []
-        command = pod.kubectl("logs", *options, "-c", container.name)
+        command = pod.format_logs_command(container, previous=previous)
         return ContainerLog(result.body.decode(errors="replace"), command)
 
     def _request_log(

@@ -155,7 +155,7 @@ def _wait_until_back(cluster: Cluster, attempt: Attempt, state: NodeState) -> De
 
 def _check_way_back_exists(attempt: Attempt, observation: Observation) -> Iterator[Finding]:
     """Yield a finding if starting the old databases could give two clusters or an empty one."""
-    forward = "`rke2-acceptance restore next` shows the way forward"
+    forward = _describe_way_forward(attempt, observation)
     reasons = [
         reason
         for attempt_id in (attempt.id, *attempt.replaces)
@@ -168,6 +168,23 @@ def _check_way_back_exists(attempt: Attempt, observation: Observation) -> Iterat
         reasons.append(("etcd was reset by hand before this attempt", ""))
     for reason, hint in reasons[:1]:
         yield Finding(f"there is no way back, because {reason}", hint=hint or forward)
+
+
+def _describe_way_forward(attempt: Attempt, observation: Observation) -> str:
+    """Return how to go on without a way back. `next` refuses once any node has cancelled."""
+    # The manual's steps are safe only if the operator can see on the server that it was reset.
+    if not all(observation.list_marked(attempt.id, marker) for marker in ("cancelled", "reset")):
+        return "`rke2-acceptance restore next` shows the way forward"
+    names = ", ".join(
+        state.name
+        for state in observation.nodes.values()
+        if state.record.id in {attempt.id, *attempt.replaces}
+        if not {"cancelled", "closed"} <= state.markers
+    )
+    return (
+        "`next` cannot continue either, because the restore was cancelled on a node\n"
+        f'follow "Remove a guard by hand" in docs/restoring.md on the remaining nodes: {names}'
+    )
 
 
 def _list_possible_resets(

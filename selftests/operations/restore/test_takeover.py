@@ -190,6 +190,28 @@ def test_the_founding_server_rejoins_if_its_guard_is_removed_as_the_manual_says(
     assert len({lab.world.get_etcd_cluster(host).key for host in lab.world.control_planes}) == 1
 
 
+def test_after_one_guard_was_removed_by_hand_the_advice_leads_to_the_end(lab):
+    lab.begin()
+    lab.advance(until="finish")
+    lab.on(THIRD, GUARD_REMOVAL)
+    assert "restore abandon" in lab.step("next").failures["action"]
+    advice = lab.step("abandon").failures["action"]
+    names = re.search(r"remaining nodes: (.+)", advice)[1].split(", ")
+    assert {FIRST, SECOND} <= set(names)
+    assert THIRD not in names
+    for name in names:
+        lab.on(name, GUARD_REMOVAL)
+    assert "No restore is open" in lab.step("abandon").headline
+
+
+def test_the_last_action_can_be_done_by_hand_without_cancelling_the_restore(lab):
+    lab.begin()
+    lab.advance(until="finish")
+    lab.on(THIRD, GUARD_REMOVAL.replace("cancelled ", ""))
+    lab.finish()
+    assert lab.step("status").headline == "No restore is open."
+
+
 def test_replacing_a_restore_does_not_hide_a_reset_by_hand(lab):
     attempt_id = lab.begin()
     lab.obey(lab.advance(until="stop"))

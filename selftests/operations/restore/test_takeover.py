@@ -14,7 +14,15 @@ from rke2_acceptance.operations.restore.scripts import STATE_DIR
 from rke2_acceptance.operations.restore.takeover import find_outcome
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.session.restore.ended import find_open_restore
-from selftests.operations.restore.harness import AGENT, FIRST, SECOND, THIRD, WITHOUT_API, LabClient
+from selftests.operations.restore.harness import (
+    AGENT,
+    FIRST,
+    SECOND,
+    SERVER_DIR,
+    THIRD,
+    WITHOUT_API,
+    LabClient,
+)
 from selftests.project.tree import ROOT
 
 pytestmark = pytest.mark.thorough
@@ -188,6 +196,39 @@ def test_the_founding_server_rejoins_if_its_guard_is_removed_as_the_manual_says(
         lab.on(name, "systemctl start rke2-server")
         lab.pass_time(30)
     assert len({lab.world.get_etcd_cluster(host).key for host in lab.world.control_planes}) == 1
+
+
+def test_the_member_name_shows_a_reset_by_hand_after_the_server_has_started(lab):
+    attempt_id = lab.begin()
+    lab.advance(until="reset")
+    (path,) = re.findall(r"a name in `(\S+)` that the file `reset-signs`", MANUAL)
+    search = f'grep -F "$(cat {SERVER_DIR}/db/{path})" {STATE_DIR}/{attempt_id}/reset-signs'
+    assert lab.run_shell(FIRST, search)[0] == 0
+    lab.on(FIRST, "rke2 server --cluster-reset")
+    lab.on(FIRST, GUARD_REMOVAL)
+    lab.on(FIRST, "systemctl start rke2-server")
+    lab.pass_time(30)
+    assert lab.run_shell(FIRST, search)[0] == 1
+
+
+def test_a_server_that_was_off_rejoins_by_hand_and_is_then_declared_back(lab):
+    lab.disconnect(THIRD)
+    lab.on(THIRD, "rke2-killall.sh")
+    lab.begin(off={THIRD: "unplugged"}, accepted=WITHOUT_API)
+    lab.advance(until="start")
+    start = " && ".join(re.search(r"Start RKE2 with `(.+?)` and `(.+?)`", MANUAL).groups())
+    for name in (FIRST, SECOND):
+        lab.on(name, GUARD_REMOVAL)
+        lab.on(name, start)
+        lab.pass_time(30)
+    lab.call(setattr, lab.world.hosts[THIRD], "link", LinkState.UP)
+    lab.on(THIRD, "systemctl disable rke2-server")
+    lab.on(THIRD, f"mv {SERVER_DIR}/db/etcd {SERVER_DIR}/db/aside")
+    lab.on(THIRD, start)
+    lab.pass_time(30)
+    assert lab.run_shell(THIRD, "systemctl is-enabled rke2-server")[0] == 0
+    assert len({lab.world.get_etcd_cluster(host).key for host in lab.world.control_planes}) == 1
+    assert "No restore is open" in lab.step("abandon", back=(THIRD,)).headline
 
 
 def test_after_one_guard_was_removed_by_hand_the_advice_leads_to_the_end(lab):

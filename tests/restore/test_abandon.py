@@ -18,6 +18,6 @@ gate = STEPS["abandon"].gate
 
 @gate("action", stop="Start, stop and move nothing unless this card tells you to.")
 def test_action(restore: RestoreContext) -> None:
-    """The nodes can go back to the data from before the restore."""
+    """Nothing prevents abandoning the restore."""
     steps.require_way_back(restore)
     restore.record_observed(sentences.describe_nodes(restore), sentences.describe_etcd(restore))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import platform
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -197,6 +198,26 @@ class DrillManager:
         if not self._announced:
             self._announced = True
             self._announce(self._authorization)
+
+    def require_test_may_start(self) -> None:
+        """Check the conditions of a change before a user's test, which may not use `run_drill`.
+
+        Raises:
+            InconclusiveError: The authorization has expired.
+            DrillRefusedError: A server has the start guard of a restore.
+        """
+        assert self._authorization is not None
+        self._authorization.require_not_expired()
+        run = self.run
+        findings: list[str] = []
+        for server in run.cluster.control_planes:
+            # A repeat must be able to start while a server that its last attempt stopped is down.
+            with suppress(InconclusiveError):
+                findings += DRILL_HEALTH_CHECKS.check_no_restore_guard(
+                    run.cluster, run.client, server
+                )
+        if findings:
+            raise DrillRefusedError(format_findings(findings))
 
     def _require_no_open_roll(self) -> None:
         """Raise `NotRunError` if an upgrade or maintenance may be taking a node down too."""

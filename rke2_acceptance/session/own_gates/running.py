@@ -97,8 +97,9 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     """Take the lock, and raise the alarm in advance, so that it stands however the run ends."""
     log = partial(run.log_step, gate=attempt.gate.id)
     locks = run.drills.locks
-    log(LOCKING, state="sending", host=run.cluster.admin_host)
     try:
+        run.drills.require_test_may_start()
+        log(LOCKING, state="sending", host=run.cluster.admin_host)
         locks.lock()
     except DrillRefusedError as refusal:
         attempt.skip(Verdict.BLOCKED, str(refusal))

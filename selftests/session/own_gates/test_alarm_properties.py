@@ -6,7 +6,7 @@ The session's hooks, the drill engine, `host`, the client and the log's state ar
 import json
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from random import Random
@@ -357,3 +357,27 @@ def test_a_failed_timer_is_reported_until_its_unit_is_removed():
     site.units.clear()
     assert is_other_drill_blocked(site, ledger)
     assert ledger.state.undo_tracker.failed_timers[KEY] == []
+
+
+def test_a_plain_drill_does_not_start_after_its_authorization_has_expired():
+    site = Site()
+    ledger = Ledger(site)
+    run = start_run(site, ledger)
+    run.drills._authorization = replace(run.drills._authorization, window=0)
+    with pytest.raises(InconclusiveError, match="expired"):
+        attempt_drill(run, ["run"], "fail", has_context=False)
+    assert not site.changed
+    assert not is_other_drill_blocked(site, ledger)
+
+
+@pytest.mark.parametrize("is_guarded", [False, True])
+def test_a_plain_drill_is_blocked_by_a_guard_but_not_by_a_silent_server(monkeypatch, is_guarded):
+    results = [InconclusiveError("no response"), (), ("it has a guard",) if is_guarded else ()]
+    checks = replace(PASSING_CHECKS, check_no_restore_guard=Mock(side_effect=results))
+    monkeypatch.setattr(drills, "DRILL_HEALTH_CHECKS", checks)
+    site = Site()
+    run = start_run(site, Ledger(site))
+    with suppress(pytest.skip.Exception):
+        attempt_drill(run, ["run"], "fail", has_context=False)
+    assert bool(site.changed) is not is_guarded
+    assert bool(site.latch) is not is_guarded

@@ -227,6 +227,7 @@ class RestoreDrill:
         if refusal:
             undo(refusal)
             raise refusal
+        self.context.is_irreversible = True
         with freeze:
             freeze.remaining_steps = f"start {self.first_server.name}, then both peers one by one"
             self._start_first_server()

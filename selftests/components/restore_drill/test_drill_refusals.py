@@ -112,6 +112,31 @@ def test_the_reset_makes_earlier_results_stale(servers):
     assert [title for title, fields in steps if fields.get("stales")] == [RESET]
 
 
+def expire_authorization_at(servers, step_title):
+    context = servers.context
+
+    def log(title, **_fields):
+        if title == step_title:
+            context.authorization = replace(context.authorization, window=0.0)
+        return True
+
+    context.log = log
+
+
+def test_an_authorization_that_expires_before_the_reset_undoes_the_drill(servers):
+    expire_authorization_at(servers, "latch")
+    with pytest.raises(InconclusiveError, match="expired"):
+        run_drill(servers)
+    assert SENT_RESET not in servers.changes
+    assert set(START_ALL) <= set(servers.changes)
+
+
+def test_an_authorization_that_expires_during_the_reset_lets_the_servers_start(servers):
+    expire_authorization_at(servers, RESET)
+    run_drill(servers)
+    assert servers.changes == ALL_CHANGES
+
+
 def test_another_run_s_lock_refuses_the_restore(servers):
     servers.override("lock", Reply(stderr="mkdir: File exists", rc=1))
     with pytest.raises(DrillRefusedError, match="holds the drill lock"):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import platform
 import time
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -203,21 +202,27 @@ class DrillManager:
         """Check the conditions of a change before a user's test, which may not use `run_drill`.
 
         Raises:
-            InconclusiveError: The authorization has expired.
-            DrillRefusedError: A server has the start guard of a restore.
+            DrillRefusedError: A server has the start guard of a restore, or the authorization has
+                expired. Unlike UNKNOWN, a refusal keeps the drill's earlier verdict.
         """
         assert self._authorization is not None
-        self._authorization.require_not_expired()
         run = self.run
-        findings: list[str] = []
+        check_no_guard = partial(
+            DRILL_HEALTH_CHECKS.check_no_restore_guard, run.cluster, run.client
+        )
         for server in run.cluster.control_planes:
-            # A repeat must be able to start while a server that its last attempt stopped is down.
-            with suppress(InconclusiveError):
-                findings += DRILL_HEALTH_CHECKS.check_no_restore_guard(
-                    run.cluster, run.client, server
-                )
-        if findings:
-            raise DrillRefusedError(format_findings(findings))
+            try:
+                if findings := check_no_guard(server):
+                    raise DrillRefusedError(format_findings(findings))
+            except InconclusiveError as error:
+                # A plain test may run while a server is down, and a restore guards the others too.
+                run.add_note(f"{server.name} was not checked for an open restore: {error}")
+        # This comes last, because the queries may have waited for their timeouts.
+        try:
+            self._authorization.require_not_expired()
+        except InconclusiveError as error:
+            hint = "authorize the drill again, with a longer --window if necessary"
+            raise DrillRefusedError(Finding(str(error), hint=hint)) from None
 
     def _require_no_open_roll(self) -> None:
         """Raise `NotRunError` if an upgrade or maintenance may be taking a node down too."""

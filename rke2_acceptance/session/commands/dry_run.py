@@ -246,6 +246,8 @@ class _PlanBuilder:
         if gate.is_declared:
             self._client.add_note(_describe_declared_gate(gate))
             if gate.drill:
+                for server in self._cluster.control_planes:
+                    DRILL_HEALTH_CHECKS.check_no_restore_guard(self._cluster, self._client, server)
                 self._locks.lock()
                 self._locks.set_drill_latch(get_gate_key(item), "<run>")
             if is_plain_drill(item):

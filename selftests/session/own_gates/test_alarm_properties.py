@@ -359,13 +359,20 @@ def test_a_failed_timer_is_reported_until_its_unit_is_removed():
     assert ledger.state.undo_tracker.failed_timers[KEY] == []
 
 
-def test_a_plain_drill_does_not_start_after_its_authorization_has_expired():
+def test_a_plain_drill_does_not_start_after_its_authorization_has_expired(monkeypatch):
     site = Site()
     ledger = Ledger(site)
     run = start_run(site, ledger)
-    run.drills._authorization = replace(run.drills._authorization, window=0)
-    with pytest.raises(InconclusiveError, match="expired"):
+
+    def answer_too_late(*_arguments):
+        run.drills._authorization = replace(run.drills._authorization, window=0)
+        return ()
+
+    checks = replace(PASSING_CHECKS, check_no_restore_guard=answer_too_late)
+    monkeypatch.setattr(drills, "DRILL_HEALTH_CHECKS", checks)
+    with pytest.raises(pytest.skip.Exception, match="expired"):
         attempt_drill(run, ["run"], "fail", has_context=False)
+    assert run.current.not_run.verdict is Verdict.BLOCKED
     assert not site.changed
     assert not is_other_drill_blocked(site, ledger)
 
@@ -381,3 +388,4 @@ def test_a_plain_drill_is_blocked_by_a_guard_but_not_by_a_silent_server(monkeypa
         attempt_drill(run, ["run"], "fail", has_context=False)
     assert bool(site.changed) is not is_guarded
     assert bool(site.latch) is not is_guarded
+    assert "rke-cp01 was not checked for an open restore: no response" in run.notes

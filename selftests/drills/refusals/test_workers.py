@@ -447,20 +447,27 @@ def test_the_time_for_which_a_worker_is_ready_restarts_after_an_interruption(
         drill.check_during_fault()
 
 
-def test_a_late_response_does_not_count_as_time_for_which_a_worker_is_ready(monkeypatch):
+@pytest.mark.parametrize("stays_ready", [True, False])
+def test_after_a_late_response_a_new_request_decides_whether_a_worker_is_ready(
+    monkeypatch, stays_ready
+):
     clock = Mock(monotonic=lambda: 0.0)
     monkeypatch.setattr(reboot_drill, "time", clock)
     hosts = Workers(with_limits(runbook_cluster(), ready_holds=600.0))
     drill = hosts.build_drill(WorkerReboot)
 
-    def sample_slowly(check, _description, *, within):
-        clock.monotonic = Mock(side_effect=[10.0, 700.0])
-        drill.context.require(check)
+    def generate_times():
+        yield 10.0
+        if not stays_ready:
+            hosts.kubernetes.ready(REBOOTED, "False")
+        yield from (700.0, 701.0, 702.0)
 
-    drill.context.wait_and_report = sample_slowly
     hosts.kubernetes.ready(REBOOTED)
-    with pytest.raises(CheckFailedError, match="has been Ready for 10 s"):
-        drill.check_during_fault()
+    drill._start_ready_period()
+    clock.monotonic = Mock(side_effect=generate_times())
+    findings = drill._check_ready_long_enough()
+    assert bool(findings) is not stays_ready
+    assert not any("has been Ready for" in finding for finding in findings)
 
 
 def test_a_worker_that_fails_again_after_the_waits_fails_the_drill(hosts):

@@ -97,6 +97,15 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
     return world
 
 
+def build_world_before_ceph(seed: Seed, layout: Layout, phase: Phase) -> World:
+    """Return a healthy world that has skipped phase F, although its inventory describes Ceph."""
+    world = build_world(seed, replace(layout, parts=layout.parts - {Part.CEPH}), phase)
+    world.layout = layout
+    world.ceph_lan.routing_enabled = False
+    world.ceph_lan.has_interface = False
+    return world
+
+
 def build_host(seed: Seed, machine: Machine) -> Host:
     """Build a simulated Ubuntu host with its base files and running systemd units."""
     machine_id = machine.machine_id or seed.derive_hex("machine-id", machine.name, digits=32)

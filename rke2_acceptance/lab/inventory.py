@@ -199,7 +199,7 @@ def _build_part_tables(world: World) -> dict[str, Any]:
         names |= {"ceph_secret": storage.CSI_SECRET[1], "rbd_host": layout.admin_host.name}
     if layout.has(Part.CEPH) and layout.gateway:
         tables["ceph"] = {
-            "monitors": [ceph_lan.MONITOR_ADDRESS],
+            "monitors": list(world.ceph_lan.monitor_ports),
             "ports": [*ceph_lan.MONITOR_PORTS],
             "gateway_interface": ceph_lan.CEPH_INTERFACE,
             "pool": storage.CEPH_POOL,

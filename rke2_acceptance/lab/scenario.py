@@ -256,6 +256,11 @@ class Scenario:
     """A scenario file. Its `phase` overrides the phase implied by the selected gates.
 
     In `expect`, a per-node gate without a node applies to every node that has no entry of its own.
+
+    Attributes:
+        is_healthy: Whether the scenario describes the state in which the cluster starts, and not
+            faults that last for one run.
+        postpones_ceph: Whether Ceph is missing until the gates of phase F start, in any `phase`.
     """
 
     path: Path
@@ -266,10 +271,14 @@ class Scenario:
     replies: tuple[CannedReply, ...]
     changes: tuple[Callable[[World], None], ...]
     files: tuple[WorkstationFile, ...]
+    is_healthy: bool = False
+    postpones_ceph: bool = False
 
     @property
     def has_faults(self) -> bool:
         """Return whether the scenario changes anything but limits, or expects a failure."""
+        if self.is_healthy:
+            return False
         changes_cluster = len(self.changes) > self.fault_names.count("limit")
         expects_failure = not {"FAIL", "UNKNOWN"}.isdisjoint(self.expect.values())
         return changes_cluster or expects_failure or bool(self.replies or self.files)
@@ -285,7 +294,16 @@ def load_scenario(path: Path) -> Scenario:
     """Read a scenario file; raise `ScenarioError` with the file and line of the first error."""
     document = _read_located_yaml(path)
     fields = document.as_mapping(
-        "name", "expect", "phase", "faults", "replies", "objects", "triggers", "files"
+        "name",
+        "expect",
+        "phase",
+        "healthy",
+        "postpone_ceph",
+        "faults",
+        "replies",
+        "objects",
+        "triggers",
+        "files",
     )
     if "name" not in fields:
         raise document.build_error("`name` is missing")
@@ -301,7 +319,18 @@ def load_scenario(path: Path) -> Scenario:
     )
     files = tuple(map(_parse_file, fields.get_list("files")))
     names = tuple(name for name, _ in faults)
-    return Scenario(path, name, expect, phase, names, replies, changes, files)
+    return Scenario(
+        path,
+        name,
+        expect,
+        phase,
+        names,
+        replies,
+        changes,
+        files,
+        is_healthy=fields.get_value("healthy", False, bool),
+        postpones_ceph=fields.get_value("postpone_ceph", False, bool),
+    )
 
 
 def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:

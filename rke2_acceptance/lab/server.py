@@ -36,6 +36,7 @@ from rke2_acceptance.procedures.rolls.state import Roll
 
 # How many directories of finished labs are kept as evidence.
 _MAX_RETAINED_RUNS = 20
+_CEPH_APPLIED_FILE = "ceph-applied"
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,8 +138,11 @@ class Lab:
     def apply_phase(self, phase: Phase, *, persist: bool = True) -> None:
         """Advance the cluster to this phase as an operator would, unless it is already further.
 
-        Do nothing if a scenario or an option has fixed the phase.
+        If a scenario or an option has fixed the phase, only a postponed phase F is applied.
         """
+        if phase is Phase.F and self._is_ceph_postponed():
+            self._write_state_file(_CEPH_APPLIED_FILE, phase.value)
+            self._rebuild_keeping_files(self.world.phase)
         if self._fixed_phase is not None:
             return
         applied = self._read_applied_phase()
@@ -153,13 +157,25 @@ class Lab:
         elif applied is not self.world.phase:
             self._rebuild_keeping_files(applied)
 
+    def _is_ceph_postponed(self) -> bool:
+        """Return whether a scenario has postponed phase F, and no run has applied it since."""
+        return (
+            any(scenario.postpones_ceph for scenario in self.settings.scenarios)
+            and not (self.state_directory / _CEPH_APPLIED_FILE).exists()
+            and not self._read_applied_phase().has_reached(Phase.F)
+        )
+
+    def _list_fault_scenarios(self) -> list[Scenario]:
+        """Return the scenarios whose changes last only for this run."""
+        return [scenario for scenario in self.settings.scenarios if not scenario.is_healthy]
+
     async def start_roll_step(
         self, step: str, roll: Roll, node: str | None = None, *, authorized: bool = False
     ) -> None:
         """Do what an operator would have done by the time that this step of the roll starts."""
 
         def restore_faults() -> None:
-            if self.settings.scenarios:
+            if self._list_fault_scenarios():
                 self._rebuild_keeping_files(self.world.phase)
 
         self.apply_phase(Phase.G, persist=False)
@@ -207,14 +223,20 @@ class Lab:
 
     def _build_world(self, phase: Phase) -> World:
         """Build the simulated cluster at the given runbook phase, with its history and faults."""
-        world = build.build_world(self.seed, self.layout, phase)
+        if self._is_ceph_postponed():
+            world = build.build_world_before_ceph(self.seed, self.layout, phase)
+        else:
+            world = build.build_world(self.seed, self.layout, phase)
+        for scenario in self.settings.scenarios:
+            if scenario.is_healthy:
+                scenario.apply(world)
         if len(self.layout.nodes) == 1 and not self.layout.bastion:
             world.rolls.workstation_snapshots = self.run_directory / "snapshots"
         persistence.replay_history(world, History(self._rolls_directory))
-        for scenario in self.settings.scenarios:
+        for scenario in self._list_fault_scenarios():
             scenario.apply(world)
         persistence.start_recording(world, self._rolls_directory)
-        if not self.settings.scenarios:
+        if not self._list_fault_scenarios():
             # Changes made under a scenario do not persist beyond its run.
             self._restore_manual_secrets(world)
         return world

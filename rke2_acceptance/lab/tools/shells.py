@@ -40,6 +40,9 @@ async def bash(call: Invocation) -> int:
     if shell.script_name == "send-bursts":
         send_bursts(call, shell.arguments)
         return 0
+    profile = f"{shell.variables.get('HOME', '')}/.profile"
+    if "-l" in options and "--noprofile" not in options and call.files.exists(profile):
+        await shell.run_line(call.files.read(profile).decode(errors="replace"), call.streams)
     if "-c" in options:
         return await shell.run_line(options.values["-c"], call.streams)
     with call.report_file_errors(shell.script_name, 127):

@@ -1,0 +1,238 @@
+"""Recognizes the shell commands that stop or start RKE2, or that take its node down.
+
+Only the text is read, so a script on the host is not seen, and every branch counts as taken.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from enum import Enum, auto
+from fnmatch import fnmatchcase
+from posixpath import basename
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+
+class CommandEffect(Enum):
+    """What a command does to RKE2 or to its node."""
+
+    START = auto()
+    STOP = auto()
+    RESTART = auto()
+    """This includes a signal to RKE2's process, after which systemd starts it again."""
+    KILLALL = auto()
+    REBOOT = auto()
+    POWER_OFF = auto()
+    DRAIN = auto()
+
+
+_RKE2_UNITS: Final = ("rke2-server.service", "rke2-agent.service")
+_KILLALL: Final = "rke2-killall"
+_UNIT_VERBS: Final = {
+    "start": CommandEffect.START,
+    "stop": CommandEffect.STOP,
+    "kill": CommandEffect.RESTART,
+    "restart": CommandEffect.RESTART,
+    "condrestart": CommandEffect.RESTART,
+    "try-restart": CommandEffect.RESTART,
+    "reload-or-restart": CommandEffect.RESTART,
+    "try-reload-or-restart": CommandEffect.RESTART,
+}
+_UNIT_VERBS_WITH_NOW: Final = _UNIT_VERBS | {
+    "enable": CommandEffect.START,
+    "disable": CommandEffect.STOP,
+    "mask": CommandEffect.STOP,
+}
+_POWER_VERBS: Final = {
+    "reboot": CommandEffect.REBOOT,
+    "soft-reboot": CommandEffect.REBOOT,
+    "kexec": CommandEffect.REBOOT,
+    "poweroff": CommandEffect.POWER_OFF,
+    "halt": CommandEffect.POWER_OFF,
+    "shutdown": CommandEffect.POWER_OFF,
+}
+_RUNLEVELS: Final = {"0": CommandEffect.POWER_OFF, "6": CommandEffect.REBOOT}
+_NO_ACTION_OPTIONS: Final = frozenset({"--help", "--version", "--dry-run", "--when=cancel"})
+_NO_SHUTDOWN_OPTIONS: Final = frozenset({"-c", "-k", "-w", "--wtmp-only", "--show"})
+_SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh", "ksh", "su"})
+
+_PREFIX_PATTERN: Final = re.compile(
+    r"(?:\S*/)?(?:sudo|doas|env|exec|command|nohup|setsid|timeout|time|nice|ionice|systemd-run"
+    r"|nsenter|busybox|xargs|source)|if|elif|then|else|while|until|do|[!{.]|-.*|\w+=.*|[\d.]+\w?",
+    re.DOTALL,
+)
+"""Matches a word before the program: a wrapper, keyword, option, assignment or duration."""
+_PREFIX_OPTIONS_WITH_VALUE: Final = frozenset({"-u", "--user", "--unit", "--description"})
+_DATA_PROGRAM_PATTERN: Final = re.compile(
+    r"test|\[+|echo|printf|logger|cat|head|tail|[efp]?grep|sed|awk|wc|diff|cmp|\w+sum|ls|stat|file"
+    r"|which|whereis|type|readlink|realpath|dirname|basename|cp|mv|ln|rm|install|chmod|chown|touch"
+    r"|tee|tar|curl|wget|rsync|scp|rpm|dpkg|restorecon|shellcheck|journalctl|for|export"
+)
+"""Matches the programs that do not run their arguments. Any unknown program might."""
+_TOKEN_PATTERN: Final = re.compile(
+    r"""\#[^\n]* | (?P<redirection>[\d&]?[<>]+&?) | (?P<separator>[;&|()\n])
+    | (?P<word>(?: '[^']*' | "(?:\\.|[^"\\])*" | \$\([^()]*\) | `[^`]*` | \\. | [^\s;&|()<>] )+)""",
+    re.VERBOSE | re.DOTALL,
+)
+_SUBSTITUTION_PATTERN: Final = re.compile(r"\"'\"|'[^']*'|\$\(([^()]*)\)|`([^`]*)`")
+_HERE_DOCUMENT_PATTERN: Final = re.compile(
+    r"""<<-?\s*['"]?(?P<end>\w+)['"]?(?P<rest>[^\n]*)\n(?P<body>.*?)\n\t*(?P=end)$""",
+    re.DOTALL | re.MULTILINE,
+)
+_RKE2_PROCESS_PATTERN: Final = re.compile(r"\brke2(?:-server|-agent)?(?![\w/-])")
+
+
+def list_effects(
+    command: str, units: Sequence[str] = _RKE2_UNITS, stdin: str = ""
+) -> list[CommandEffect]:
+    """Return what a command line does to RKE2 and to its node, in order.
+
+    Args:
+        command: The text that a shell will run.
+        units: The names of the units that count as RKE2, with their suffix.
+        stdin: The command's input, which matters if a shell reads it.
+    """
+    return [effect for effect in _Script(command, units, stdin).find_effects() if effect]
+
+
+def only_starts_rke2(command: str) -> bool:
+    """Return whether a command line starts RKE2's unit, and does nothing else."""
+    return set(_Script(command, _RKE2_UNITS).find_effects()) == {CommandEffect.START}
+
+
+class _Script:
+    """The text of a shell script. Its methods yield None for an effect on anything else."""
+
+    def __init__(self, text: str, units: Sequence[str], stdin: str = "") -> None:
+        self._units = units
+        self._inputs = [stdin, *(match["body"] for match in _HERE_DOCUMENT_PATTERN.finditer(text))]
+        self._text = _HERE_DOCUMENT_PATTERN.sub(r"\g<rest>", text).replace("\\\n", "")
+
+    def find_effects(self) -> Iterator[CommandEffect | None]:
+        """Yield the effects of each command in the script."""
+        words: list[str] = []
+        redirection = ""
+        for token in _TOKEN_PATTERN.finditer(f"{self._text}\n"):
+            if token["separator"]:
+                yield from self._read_command(words)
+                words = []
+            elif word := token["word"]:
+                for match in _SUBSTITUTION_PATTERN.finditer(word):
+                    yield from self._read_script(match[1] or match[2] or "")
+                if not redirection:
+                    words.append(_unquote(word))
+                elif word == "/proc/sysrq-trigger" and words[-1:] in (["b"], ["c"]):
+                    yield CommandEffect.REBOOT
+            redirection = token["redirection"]
+
+    def _read_script(self, text: str, stdin: str = "") -> Iterator[CommandEffect | None]:
+        """Yield the effects of a script that this one runs."""
+        return _Script(text, self._units, stdin).find_effects()
+
+    def _read_command(self, words: list[str]) -> Iterator[CommandEffect | None]:
+        """Yield the effects of one simple command."""
+        while words and _PREFIX_PATTERN.fullmatch(words[0]):
+            if words[:2] in (["command", "-v"], ["command", "-V"], ["sudo", "-l"]):
+                return
+            words = words[2 if words[0] in _PREFIX_OPTIONS_WITH_VALUE else 1 :]
+        if not words:
+            return
+        program = basename(words[0])
+        arguments = words[1:]
+        is_computed = "$" in program or "`" in program
+        if _KILLALL in (self._text if is_computed else program):
+            yield CommandEffect.KILLALL
+        elif program in _SHELLS:
+            yield from self._read_shell(arguments)
+        elif program == "eval":
+            yield from self._read_script(" ".join(arguments))
+        elif _DATA_PROGRAM_PATTERN.fullmatch(program) or _NO_ACTION_OPTIONS.intersection(arguments):
+            if program in {"echo", "printf"}:
+                self._inputs.append(" ".join(arguments))
+            yield None
+        elif program in {"systemctl", "service"}:
+            yield from self._read_systemctl(arguments)
+        elif effect := self._find_program_effect(program, arguments):
+            yield effect
+        else:
+            yield None
+            yield from self._read_command(_find_wrapped_command(program, arguments))
+
+    def _read_shell(self, arguments: list[str]) -> Iterator[CommandEffect | None]:
+        """Yield the effects of a shell's `-c` text, of its script file, or of its input."""
+        stdin = "\n".join(self._inputs)
+        if arguments[:1] == ["-n"]:
+            return
+        for position, argument in enumerate(arguments[:-1]):
+            if re.fullmatch("-[a-z]*c[a-z]*", argument):
+                script, *parameters = arguments[position + 1 :]
+                # A drill's step passes its command line as a parameter.
+                for text in (script, *(word for word in parameters if " " in word)):
+                    yield from self._read_script(text, stdin)
+                return
+        if "-s" in arguments or all(argument.startswith("-") for argument in arguments):
+            yield from self._read_script(stdin)
+            yield CommandEffect.KILLALL if _KILLALL in self._text else None
+        else:
+            yield from self._read_command(arguments)
+
+    def _read_systemctl(self, arguments: list[str]) -> Iterator[CommandEffect | None]:
+        """Yield the effect of `systemctl` or `service` on each unit that it names."""
+        operands = [argument for argument in arguments if not argument.startswith("-")]
+        verbs = _UNIT_VERBS_WITH_NOW if "--now" in arguments else _UNIT_VERBS
+        verb = next((word for word in operands if word in verbs or word == "isolate"), None)
+        if verb is None:
+            yield _POWER_VERBS.get(operands[0]) if operands else None
+            return
+        operands.remove(verb)
+        for name in operands:
+            if verb in {"start", "isolate"} and name.endswith(".target"):
+                yield _POWER_VERBS.get(name.removesuffix(".target"))
+            else:
+                yield verbs.get(verb) if self._is_rke2_unit(name) else None
+
+    def _is_rke2_unit(self, name: str) -> bool:
+        """Return whether a name, a pattern or a variable may stand for RKE2's unit."""
+        if "$" in name:
+            return any(unit.removesuffix(".service") in self._text for unit in self._units)
+        pattern = f"{name.removesuffix('.service')}.service"
+        return any(fnmatchcase(unit, pattern) for unit in self._units)
+
+    def _find_program_effect(self, program: str, arguments: list[str]) -> CommandEffect | None:
+        """Return the effect of a program other than systemctl and the shells, if it has one."""
+        if program in _POWER_VERBS and _NO_SHUTDOWN_OPTIONS.isdisjoint(arguments):
+            is_reboot = "-r" in arguments or "--reboot" in arguments
+            return CommandEffect.REBOOT if is_reboot else _POWER_VERBS[program]
+        if program in {"init", "telinit"}:
+            return _RUNLEVELS.get("".join(arguments))
+        if program in {"kill", "pkill", "killall"} and "-0" not in arguments:
+            # `kill` takes a process ID, which another part of the script has looked up.
+            target = self._text if program == "kill" else " ".join(arguments)
+            return CommandEffect.RESTART if _RKE2_PROCESS_PATTERN.search(target) else None
+        if program == "kubectl" and "drain" in arguments:
+            return CommandEffect.DRAIN
+        return CommandEffect.STOP if program == "rke2-uninstall.sh" else None
+
+
+def _find_wrapped_command(program: str, arguments: list[str]) -> list[str]:
+    """Return the arguments that an unknown program, such as `flock`, seems to run as a command."""
+    if program == "find" and "-exec" not in arguments:
+        return []
+    for position, argument in enumerate(arguments):
+        name = basename(argument)
+        if name in {"systemctl", *_SHELLS} or _KILLALL in name:
+            return arguments[position:]
+        if argument == "-c" and program in {"flock", "runuser", "script"}:
+            return ["sh", *arguments[position:]]
+    return []
+
+
+def _unquote(word: str) -> str:
+    """Return a word without its quotes, or unchanged if they are not balanced."""
+    try:
+        return " ".join(shlex.split(word))
+    except ValueError:
+        return word

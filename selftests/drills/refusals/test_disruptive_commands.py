@@ -1,0 +1,101 @@
+"""A command counts as disruptive if it runs a disruptive program, and not if it only names one."""
+
+import shlex
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from rke2_acceptance.drills.disruptive_commands import list_effects, only_starts_rke2
+from rke2_acceptance.drills.unit_command import format_systemd_run
+
+KILLALL = "/usr/local/bin/rke2-killall.sh"
+COMMANDS = {
+    "KILLALL": [
+        KILLALL,
+        f"test -x {KILLALL} && {KILLALL} >/dev/null 2>&1",
+        f"sudo -u root env RKE2_DATA_DIR=/data timeout -s KILL 60 bash -x {KILLALL}",
+        f'script={KILLALL}; "$script"',
+        "$(command -v rke2-killall.sh)",
+        f'echo "$({KILLALL})"',
+        f"cat {KILLALL} | sh",
+        f"sh < {KILLALL}",
+        f"flock /run/drill {KILLALL}",
+    ],
+    "STOP": [
+        "systemctl stop keepalived rke2-server.service",
+        "systemctl stop 'rke2-*'",
+        "service rke2-agent stop",
+        "systemctl --now mask rke2-server",
+        "for unit in rke2-server; do systemctl stop $unit; done",
+        "sh <<EOF\nsystemctl stop rke2-server\nEOF",
+        "echo systemctl stop rke2-server | sudo sh",
+        "# Don't wait.\nsystemctl --no-block \\\n stop rke2-server",
+    ],
+    "STOP START": ["systemctl stop rke2-server; sleep 5; systemctl enable --now rke2-server"],
+    "RESTART": [
+        "systemctl try-restart rke2-server",
+        "systemctl kill -s KILL rke2-server",
+        "pkill -9 -f 'rke2 server'",
+        "kill -9 $(pidof rke2)",
+    ],
+    "REBOOT": [
+        "(sleep 1; /sbin/reboot) &",
+        "shutdown -r now",
+        "systemd-run --on-active=2 systemctl reboot",
+        "systemctl start reboot.target",
+        "echo b > /proc/sysrq-trigger",
+        "init 6",
+    ],
+    "POWER_OFF": ["shutdown now", "if sync; then systemctl --force poweroff; fi"],
+    "DRAIN": ["kubectl drain agent-1"],
+    "": [
+        "shutdown -c",
+        "reboot --help",
+        "last reboot",
+        "sudo redis-cli shutdown",
+        "grep -c reboot /var/log/syslog",
+        f"test -x {KILLALL}",
+        f"sh -n {KILLALL}",
+        f"install -m 755 /tmp/rke2-killall.sh {KILLALL}",
+        "command -v rke2-killall.sh",
+        "find /opt -name rke2-killall.sh",
+        f"cat > {KILLALL} <<'EOF'\nsystemctl stop rke2-server\nEOF",
+        "echo 'next; systemctl stop rke2-server'",
+        "systemctl disable rke2-server",
+        "systemctl status reboot.target",
+        "systemctl stop 'rke2-drill-*' rke2-server-backup",
+        "pkill -0 rke2",
+        "pkill -f /var/lib/rancher/rke2/bin/kubectl",
+    ],
+}
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [(command, effects) for effects, commands in COMMANDS.items() for command in commands],
+)
+def test_a_command_has_the_same_effects_however_it_is_sent(command, expected):
+    in_shell = f"/bin/sh -c {shlex.quote(command)}"
+    for effects in (
+        list_effects(command),
+        list_effects(f"sudo -n {in_shell}"),
+        list_effects(format_systemd_run("step", "--unit=step", in_shell)),
+        list_effects("sudo -n sh -s", stdin=command),
+    ):
+        assert [effect.name for effect in effects] == expected.split()
+
+
+def test_only_the_given_unit_counts():
+    assert list_effects("systemctl stop rke2-agent", ["rke2-server.service"]) == []
+
+
+def test_a_start_is_told_from_a_command_that_does_more():
+    assert only_starts_rke2("sudo /bin/sh -c 'systemctl start --no-block rke2-server'")
+    assert not only_starts_rke2("systemctl start rke2-server shop")
+    assert not only_starts_rke2("rm /etc/shop; systemctl start rke2-server")
+
+
+@given(st.lists(st.sampled_from([*"'\"`$()<>|;\\\n ", "sh ", "-c ", "eval ", "echo ", "service "])))
+def test_broken_syntax_is_read_without_an_error(parts):
+    assert list_effects("".join(parts)) == []

@@ -17,7 +17,7 @@ from rke2_acceptance.components.secrets.cleanup_stop import (
     SharedStopFile,
     list_checked_credentials,
 )
-from rke2_acceptance.drills.locks import DrillLocks
+from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import summarize_finding
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import LineKind
@@ -43,19 +43,18 @@ if TYPE_CHECKING:
 
 
 def run_maintenance_command(config: pytest.Config) -> bool:
-    """Clear the latch or release the lock, log it, and return whether no undo remains open."""
-    cluster, resolved = config.stash[CLUSTER], True
-    for option, action, state_before, state_after in (
-        ("--clear-latch", _clear_latch, "clearing", "cleared"),
+    """Release the lock or clear the latch, log it, and return whether nothing needs a repair."""
+    cluster = config.stash[CLUSTER]
+    resolved = True
+    commands = (
         # Releasing a dead run's lock does not confirm that its changes were undone.
         ("--release-lock", _release_lock, "releasing", "lock released"),
-    ):
-        if not (value := config.getoption(option)):
+        ("--clear-latch", _clear_latch, "clearing", "cleared"),
+    )
+    decisions = {option: _parse_decision(config, option) for option, *_ in commands}
+    for option, action, state_before, state_after in commands:
+        if not (decision := decisions[option]):
             continue
-        name, _, reason = map(str.strip, value.partition(":"))
-        if not (name and reason):
-            raise pytest.UsageError(f'{option}="{value}": expected "NAME: reason"')
-        decision = f"{name}: {reason}"
         run = Run(
             cluster, target.open_ledger(config), [], get_operator_name(config.option.operator)
         )
@@ -63,8 +62,11 @@ def run_maintenance_command(config: pytest.Config) -> bool:
         if running := find_running_drills(run.ledger.folder):
             raise pytest.UsageError(f"{option}: {running[0]}; let it end, or interrupt it first")
         try:
+            locks = DrillLocks(cluster, run.client, {})
+            if action is _clear_latch:
+                _require_no_live_lock(run, locks)
             record(state=state_before)
-            fields = action(run, DrillLocks(cluster, run.client, {}), reason)
+            fields = action(run, locks, decision)
             record(state=state_after, **fields)
             open_undos = run.ledger.read().open_undos if action is _clear_latch else ()
         except (CheckFailedError, InconclusiveError, LedgerError) as error:
@@ -72,7 +74,8 @@ def run_maintenance_command(config: pytest.Config) -> bool:
         finally:
             run.client.close()
             run.live.clear()
-        resolved &= not open_undos
+        needs_repair = bool(open_undos or fields.get("now"))
+        resolved &= not needs_repair
         lines = [
             *map(summarize_finding, split_into_findings(fields["what"])),
             f"recorded as the decision of {decision}",
@@ -83,7 +86,7 @@ def run_maintenance_command(config: pytest.Config) -> bool:
                 *(f"  {summarize_finding(problem)}" for problem in problems[:6]),
             ]
         lines += [f"{undo.key} remains unresolved" for undo in open_undos]
-        lines += ["repair that first, then run this command again"] if open_undos else []
+        lines += ["repair that first, then run this command again"] if needs_repair else []
         options = parse_target_options(shlex.join(config.invocation_params.args))
         config.pluginmanager.getplugin("terminalreporter").write_line(
             "\n".join(sanitize_output_line(add_target_options(line, options)) for line in lines)
@@ -91,7 +94,35 @@ def run_maintenance_command(config: pytest.Config) -> bool:
     return resolved
 
 
-def _clear_latch(run: Run, locks: DrillLocks, _reason: str) -> dict[str, Any]:
+def _parse_decision(config: pytest.Config, option: str) -> str:
+    """Return the option's value as `NAME: reason`, or an empty string if it is not given."""
+    if not (value := config.getoption(option)):
+        return ""
+    name, _, reason = map(str.strip, value.partition(":"))
+    if not (name and reason):
+        raise pytest.UsageError(f'{option}="{value}": expected "NAME: reason"')
+    return f"{name}: {reason}"
+
+
+def _require_no_live_lock(run: Run, locks: DrillLocks) -> None:
+    """Raise `UsageError` if the lock belongs to a run that this log does not show as dead."""
+    if "lock" not in locks.list_flags():
+        return
+    owner = locks.read_lock_owner()
+    holder = str(owner.get("run"))
+    is_in_log = any(line.run == holder for line in run.ledger.read().lines)
+    if is_in_log and not may_be_running(run, holder):
+        return
+    lock = describe_lock_owner(owner)
+    lines = [
+        "--clear-latch: the latch was not cleared, because its drill may still be running",
+        ", ".join([lock.observed, *lock.details]),
+        'ask them; if their run is dead, add --release-lock="NAME: reason" to this command',
+    ]
+    raise pytest.UsageError("\n".join(map(sanitize_output_line, lines)))
+
+
+def _clear_latch(run: Run, locks: DrillLocks, _decision: str) -> dict[str, Any]:
     """Clear the latch, and return log fields that say whether the cluster has recovered.
 
     A person decides to clear the latch, but only a check can confirm the recovery.
@@ -114,6 +145,8 @@ def _clear_latch(run: Run, locks: DrillLocks, _reason: str) -> dict[str, Any]:
             problems.append(edit[0])
         if drill.installed_start_guard and not problems:
             unfinished_drills.remove_restore_guards(create_undo_context(run, drill))
+    # The checks take time, in which a colleague may have started a drill.
+    _require_no_live_lock(run, locks)
     locks.clear_latch()
     message = format_findings([message, *_describe_cleanup_stops(run, locks)])
     return {"what": message, "whole": not problems, "now": problems}
@@ -139,14 +172,14 @@ def _describe_cleanup_stops(run: Run, locks: DrillLocks) -> Iterator[str]:
             )
 
 
-def _release_lock(run: Run, locks: DrillLocks, reason: str) -> dict[str, Any]:
+def _release_lock(run: Run, locks: DrillLocks, decision: str) -> dict[str, Any]:
     """Release the lock, unless the reason names a dead run and another run has taken it since."""
     owner = locks.read_lock_owner()
     if "lock" not in locks.list_flags():
         return {"what": "there was no lock"}
     holder = f" of {owner.get('name')} (run {owner.get('run')})" if owner else ""
     named_runs = [
-        drill.run for drill in unfinished_drills.list_abandoned_drills(run) if drill.run in reason
+        drill.run for drill in unfinished_drills.list_abandoned_drills(run) if drill.run in decision
     ]
     if named_runs and owner.get("run", named_runs[0]) not in named_runs:
         return {

@@ -8,15 +8,17 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import yaml
+
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, check_all
 from rke2_acceptance.cluster.queries.host.git import build_git_command
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.model import decode
 from rke2_acceptance.cluster.queries.kube.storage import StorageClass
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.cluster.queries.requests import WORKSTATION, KubeGet
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand, KubeGet
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
     excerpt,
@@ -30,6 +32,8 @@ from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.common.findings.attestations import Attestation
 
@@ -53,15 +57,25 @@ _PLACEHOLDER = re.compile(
     r"|\byour[-_]|\bexample\b|00000000-0000-0000-0000-000000000000|\b(?:192\.0\.2|203\.0\.113)\.",
     re.IGNORECASE,
 )
+# A key as Ceph prints it, and the same key in base64, as the `data` of a Secret has it.
+_CEPH_KEY = re.compile(r"(?<![A-Za-z0-9+/])(?:AQ[A-Za-z0-9+/]{36}==|QVF[A-Za-z0-9+/]{51,52}=)")
+_KEY_SETTING = re.compile(
+    r"""\b(?:user|admin)Key['"]?[ \t]*:\s*+(?:[|>][-+]?\s++)?['"]?(?P<value>[^\s'",}#:]++)(?!:)"""
+)
+# Words such as `unused` or `SET_BY_HAND` are not a key.
+_GENERATED_VALUE = re.compile(r"(?![a-z_-]+\Z|[A-Z_-]+\Z)[\w+/=-]{12,}")
+_YAML_FALSE: Final = ("false", "no", "off")
 
 
 class CsiConfigFile(NamedTuple):
-    """The settings in one configuration file at HEAD, ignoring comments."""
+    """The settings in one configuration file at HEAD, without comments and unused sections."""
 
     path: str
     placeholders: tuple[tuple[int, str], ...]  # number and text of each line with a placeholder
     cluster_ids: tuple[str, ...]  # a YAML null becomes an empty string
     monitors: tuple[str, ...]
+    exposed_key_lines: tuple[int, ...] = ()  # the lines with a key, in any section or comment
+    key_setting_lines: tuple[int, ...] = ()  # the lines that set `userKey` in a section in use
 
 
 class CsiConfig(NamedTuple):
@@ -100,9 +114,12 @@ class CephSettings(Observer):
 
     def _read_committed_file(self, directory: str, path: str) -> Query[CsiConfigFile | None]:
         """Return the parsed file at HEAD, or None if HEAD does not contain it."""
-        output = require_executed(
-            (yield self.command_on(WORKSTATION, build_git_command(directory, f"show HEAD:{path}")))
+        command = build_git_command(directory, f"show HEAD:{path}")
+        # Someone may have committed the key, so the file is never saved as evidence.
+        request = HostCommand(
+            WORKSTATION, command, self.cluster.limits.command, secret=True, is_batched=True
         )
+        output = require_executed((yield request))
         absent = output.rc == _GIT_FATAL_STATUS and _PATH_NOT_IN_COMMIT.search(output.stderr_text)
         return None if absent else parse_csi_config_file(path, require_success(output).text)
 
@@ -124,15 +141,61 @@ class CephSettings(Observer):
 
 
 def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
-    """Extract the placeholders, clusterIDs and monitors from a YAML file, line by line."""
-    lines = [_COMMENT.sub("", line) for line in text.splitlines()]
+    """Extract the settings from a YAML file. Of a key, keep only the number of its line."""
+    keys = [match.span() for match in _CEPH_KEY.finditer(text)]
+    keys += [
+        match.span("value")
+        for match in _KEY_SETTING.finditer(text)
+        if _GENERATED_VALUE.fullmatch(match["value"]) and not _PLACEHOLDER.search(match["value"])
+    ]
+    used_text = _blank_out(text, [*keys, *_find_unused_sections(text)])
+    lines = [_COMMENT.sub("", line) for line in used_text.split("\n")]
+    key_setting_lines = []
+    placeholders = []
+    for number, line in enumerate(lines, 1):
+        setting = _KEY_SETTING.search(line)
+        if setting and not _YAML_NULL.match(setting["value"]):
+            key_setting_lines.append(number)
+        elif _PLACEHOLDER.search(line):
+            placeholders.append((number, line.strip()))
     ids = [match["value"].strip() for match in map(_CLUSTER_ID.search, lines) if match]
     return CsiConfigFile(
         path,
-        tuple((n, line.strip()) for n, line in enumerate(lines, 1) if _PLACEHOLDER.search(line)),
-        tuple(_YAML_NULL.sub("", value).strip("'\"") for value in ids),
-        tuple(_IPV4.findall(" ".join(_MONITORS.findall("\n".join(lines))))),
+        placeholders=tuple(placeholders),
+        cluster_ids=tuple(_YAML_NULL.sub("", value).strip("'\"") for value in ids),
+        monitors=tuple(_IPV4.findall(" ".join(_MONITORS.findall("\n".join(lines))))),
+        exposed_key_lines=tuple(sorted({text.count("\n", 0, start) + 1 for start, _ in keys})),
+        key_setting_lines=tuple(key_setting_lines),
     )
+
+
+def _find_unused_sections(text: str) -> list[tuple[int, int]]:
+    """Return the start and the end of each top-level section that has `create: false`."""
+    try:
+        root = yaml.compose(text, Loader=yaml.SafeLoader)
+    except (yaml.YAMLError, ValueError, RecursionError):
+        # A placeholder can make the file invalid. In that case every line is checked.
+        return []
+    if not isinstance(root, yaml.MappingNode):
+        return []
+    return [
+        (section.start_mark.index, section.end_mark.index)
+        for _, section in root.value
+        if isinstance(section, yaml.MappingNode)
+        and any(key.value == "create" and _is_false(value) for key, value in section.value)
+    ]
+
+
+def _is_false(node: yaml.Node) -> bool:
+    """Return whether the node is the boolean false. For Helm, the string "false" is true."""
+    return node.tag == "tag:yaml.org,2002:bool" and str(node.value).lower() in _YAML_FALSE
+
+
+def _blank_out(text: str, spans: Iterable[tuple[int, int]]) -> str:
+    """Replace these parts of the text with spaces, so that every line keeps its number."""
+    for start, end in spans:
+        text = text[:start] + re.sub(r"[^\n]", " ", text[start:end]) + text[end:]
+    return text
 
 
 def parse_ceph_user(text: str) -> CephUser | None:
@@ -147,9 +210,35 @@ def parse_ceph_user(text: str) -> CephUser | None:
 
 
 def check_csi_config_complete(config: CsiConfig) -> Findings:
-    """Return a finding for each missing file, placeholder, or missing or differing clusterID."""
+    """Return a finding for each missing file, key, placeholder, or wrong clusterID."""
     hint = "merge a reviewed pull request and pull it; never edit these files at apply time"
-    return collect_findings(_check_config_files(config), hint=Fix(hint))
+    return check_all(
+        lambda: collect_findings(_check_no_keys(config)),
+        lambda: collect_findings(_check_config_files(config), hint=Fix(hint)),
+    )
+
+
+def _check_no_keys(config: CsiConfig) -> Problems:
+    """Yield a problem for each committed key, and for each setting that would need one."""
+    removal = "remove it in a reviewed pull request, and keep `secret.create: false`"
+    for file in config.readable_files:
+        for number in file.exposed_key_lines:
+            yield Finding(
+                f"{file.path}:{number} contains a Ceph key",
+                expected="must never be committed",
+                code=FindingCode.KEY_COMMITTED,
+                fix=(
+                    "have Ceph's administrator replace the key, because it stays in Git's history",
+                    removal,
+                    "put the new key only into the Secret",
+                ),
+            )
+        for number in file.key_setting_lines:
+            yield Finding(
+                f"{file.path}:{number} has a setting for the Ceph key",
+                expected="the key belongs only in the Secret",
+                hint=Fix(f"never put the key there: {removal}"),
+            )
 
 
 def _check_config_files(config: CsiConfig) -> Problems:

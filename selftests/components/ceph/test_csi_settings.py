@@ -1,0 +1,75 @@
+"""Tests of F2.pre's checks of the chart's values and of the Ceph user's Secret."""
+
+import base64
+
+import pytest
+
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.components.ceph.csi.settings import (
+    CephSettings,
+    CsiConfig,
+    check_csi_config_complete,
+    parse_csi_config_file,
+)
+from selftests.components.world import wetopi
+
+KEY = "AQ" + "Bx7k" * 9 + "=="
+VALUES = """\
+csiConfig:
+  - clusterID: 6c4f1d3e
+    monitors: [192.168.96.10:6789]
+storageClass:
+  clusterID: <cluster-ID>
+  create: false
+secret:
+  create: false
+  userID: <the user>
+  userKey: <the key>
+logLevel: 5
+"""
+
+
+def parse(text):
+    return CsiConfig((("values.yaml", parse_csi_config_file("values.yaml", text)),))
+
+
+@pytest.mark.parametrize("value", ["<the key>", '""', "", "created-by-the-operator", "${KEY}"])
+def test_unused_sections_are_ignored(value):
+    assert check_csi_config_complete(parse(VALUES.replace("<the key>", value))) == ()
+
+
+def test_a_placeholder_after_an_unused_section_is_reported():
+    (finding,) = check_csi_config_complete(parse(VALUES.replace("Level: 5", "Level: <level>")))
+    assert finding.observed == "values.yaml:11 still has a placeholder"
+
+
+@pytest.mark.parametrize("value", ["true", '"false"'])
+def test_the_advice_is_never_to_fill_in_the_key(value):
+    first, *others = check_csi_config_complete(parse(VALUES.replace("false", value)))
+    assert "never put the key there" in first.hint
+    assert others
+    assert not any("userKey" in finding for finding in others)
+
+
+@pytest.mark.parametrize(
+    ("template", "key"),
+    [
+        (VALUES.replace("<the key>", "%s"), KEY),
+        (VALUES.replace("<the key>", '"%s"'), "an-Invented-key-4711"),
+        (VALUES.replace("<the key>", ">-\n    %s"), "an-Invented-key-4711"),
+        (VALUES + "# It used to be %s\n", KEY),
+        (VALUES + "other: {user: <user>, key: %s}\n", KEY),
+        (VALUES + "data: %s\n", base64.b64encode(KEY.encode()).decode()),
+        ("clusterID: %s\n[", KEY),
+    ],
+)
+def test_a_committed_key_fails_and_is_not_kept(template, key):
+    config = parse(template % key)
+    findings = check_csi_config_complete(config)
+    assert findings[0].code == FindingCode.KEY_COMMITTED
+    assert key not in repr((config, findings))
+
+
+def test_the_files_are_never_saved_as_evidence():
+    requests = CephSettings.committed_config.first_requests(wetopi())
+    assert [request.secret for request in requests] == [True, True]

@@ -1,6 +1,7 @@
 """Tests that the Ceph and Argo CD gates (F, G) give each scenario's verdicts."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -82,6 +83,9 @@ def test_ceph_network(path, passed, tmp_path):
     )
     for gate in gates:
         assert EXPECTED_SUMMARIES.get((path.stem, gate), "") in run.verdicts[gate][1]
+    if path.stem == "plan-cloud-init-too":
+        assert run.console.count("may reboot the gateway") == 2, run.console
+        assert re.search(r"F0.plan has read:\s+[0-9a-f]{64}", run.console), run.console
     if path.stem in {"each-its-own-fault", "other-ways"}:
         assert "explains" not in run.console
     if path.stem in {"leg-not-made", "leg-without-link"}:

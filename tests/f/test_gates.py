@@ -41,9 +41,11 @@ from rke2_acceptance.components.ceph.network.routes import (
 from rke2_acceptance.components.ceph.network.tcp_probe import TcpProbes, check_monitor_ports_open
 from rke2_acceptance.components.ceph.new_nic import (
     check_plan_adds_one_nic,
+    list_plan_warnings,
     require_attested_plan_digest,
     summarize_tofu_plan,
 )
+from rke2_acceptance.components.ceph.problems import record_warnings
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 
 from ..helpers import join_words
@@ -58,6 +60,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.ceph.network.routes import Interface, Routes
     from rke2_acceptance.components.ceph.tofu_plan import TofuPlans
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
+    from rke2_acceptance.session.run import Run
 
     Record = Callable[[str, object], None]
     Fact = Callable[[str, str], Any]
@@ -67,7 +70,7 @@ if TYPE_CHECKING:
 
 @gate("F0.plan")
 def test_the_plan_adds_one_nic(
-    tofu: TofuPlans, cluster: Cluster, fact: Fact, record: Record, checkouts: Checkouts
+    *, tofu: TofuPlans, cluster: Cluster, fact: Fact, record: Record, checkouts: Checkouts, run: Run
 ) -> None:
     """Runbook F0: ADD of exactly one NIC on wetopi-natgw01 and ZERO destroys; record the output.
 
@@ -76,6 +79,8 @@ def test_the_plan_adds_one_nic(
     plan = tofu.saved_plan()
     summary = summarize_tofu_plan(plan, cluster)
     record("plan", summary)
+    record_warnings(record, list_plan_warnings(summary))
+    run.add_note(f"F0.apply needs the SHA-256 of the plan that F0.plan has read: {plan.sha256}")
     findings = check_plan_adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
     require_no_findings(
         findings or check_checkout_on_clean_main(checkouts.tofu_plan_checkout(), cluster)
@@ -89,12 +94,16 @@ def test_the_plan_adds_one_nic(
 
 
 @gate("F0.apply")
-def test_the_plan_was_applied(statement: Callable[[], Attestation], fact: Fact) -> None:
+def test_the_plan_was_applied(
+    statement: Callable[[], Attestation], fact: Fact, record: Record
+) -> None:
     """Runbook F0: a human explicitly reviews the plan and runs the apply; evidence in the log.
 
     STOP: apply fails.
     """
-    require_attested_plan_digest(statement(), fact("F0.plan", "plan"))
+    checked_plan = fact("F0.plan", "plan")
+    record_warnings(record, list_plan_warnings(checked_plan))
+    require_attested_plan_digest(statement(), checked_plan)
 
 
 @gate("F1.a")

@@ -144,6 +144,7 @@ def summarize_tofu_plan(plan: TofuPlan, cluster: Cluster) -> dict[str, Any]:
     facts: dict[str, Any] = {
         "plan": plan.location,
         "sha256": plan.sha256,
+        "destroys_nothing": _destroys_nothing(plan),
         "changes": [
             f"{excerpt(resource.address)}: {', '.join(resource.change.actions)}"
             for resource in changed
@@ -163,8 +164,39 @@ def summarize_tofu_plan(plan: TofuPlan, cluster: Cluster) -> dict[str, Any]:
             for resource in moved
         ]
     if tofu and len(gateway_changes := plan.get_changes(tofu.resource)) == 1:
-        facts["cloud-init"] = find_added_address(gateway_changes[0], tofu) or "unchanged"
+        added_address = find_added_address(gateway_changes[0], tofu)
+        facts["cloud-init"] = "unchanged" if added_address is None else added_address or "changed"
     return facts
+
+
+def _destroys_nothing(plan: TofuPlan) -> bool:
+    """Return whether the plan is complete, and deletes, replaces or forgets no resource."""
+    return not plan.errored and all(
+        resource.change.is_noop or resource.change.actions in {("create",), ("update",)}
+        for resource in plan.changes
+        if resource.mode != "data"
+    )
+
+
+def list_plan_warnings(checked_plan: object) -> list[str]:
+    """Return the side effects of applying a plan, given the facts that F0.plan has recorded.
+
+    The bpg provider restarts a VM whose `initialization` changes. Proxmox derives cloud-init's
+    instance ID from the network configuration, so the VM then boots as a new instance.
+    """
+    facts = checked_plan if isinstance(checked_plan, dict) else {}
+    if facts.get("cloud-init", "unchanged") == "unchanged":
+        return []
+    return [
+        (
+            "the plan also changes cloud-init, so the provider may reboot the gateway, which "
+            "interrupts all traffic through it"
+        ),
+        (
+            "cloud-init may replace the gateway's SSH host keys at its next boot; verify the new "
+            "keys on the VM's console before you trust them"
+        ),
+    ]
 
 
 def require_attested_plan_digest(statement: Attestation, checked_plan: object) -> None:

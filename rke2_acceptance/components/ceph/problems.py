@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
+from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -19,7 +20,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.requests import CommandResult
@@ -44,6 +45,12 @@ def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> 
         ),
         (problem.reason for problem in problems if isinstance(problem, Unknown)),
     )
+
+
+def record_warnings(record: Callable[[str, object], None], warnings: Sequence[str]) -> None:
+    """Record a gate's warnings, if it has any. They do not change its verdict."""
+    if warnings:
+        record(WARNINGS, list(warnings))
 
 
 def collect_node_monitor_findings(

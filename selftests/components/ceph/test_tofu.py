@@ -10,6 +10,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.new_nic import (
     check_plan_adds_one_nic,
     get_attribute,
+    list_plan_warnings,
     remove_attribute,
     require_attested_plan_digest,
     strip_unknown_values,
@@ -294,3 +295,31 @@ def test_an_ephemeral_resource_is_opened_and_changes_nothing():
     plan = build_plan(lambda document: document["resource_changes"].append(token))
     assert check_plan_adds_one_nic(plan, CLUSTER, None) == ()
     assert summarize_tofu_plan(plan, CLUSTER) == summarize_tofu_plan(build_plan(), CLUSTER)
+
+
+def summarize_variant(variant):
+    plan_json = tofu.extract_plan_json(tofu.build_plan_file(world_at("f"), variant))
+    return summarize_tofu_plan(read(plan_json.decode()), CLUSTER)
+
+
+@pytest.mark.parametrize(
+    ("variant", "expected"),
+    [
+        ("more-memory", True),
+        ("two-nics", True),
+        ("destroys", False),
+        ("replaces", False),
+        ("forgets", False),
+        ("errored", False),
+    ],
+)
+def test_the_facts_say_whether_a_rejected_plan_destroys_nothing(variant, expected):
+    assert summarize_variant(variant)["destroys_nothing"] is expected
+
+
+def test_a_change_of_cloud_init_warns_of_a_reboot_and_of_new_host_keys():
+    reboot, host_keys = list_plan_warnings(summarize_variant("cloud-init"))
+    assert "reboot the gateway" in reboot
+    assert "SSH host keys" in host_keys
+    assert list_plan_warnings(summarize_tofu_plan(build_plan(), CLUSTER)) == []
+    assert list_plan_warnings(None) == []

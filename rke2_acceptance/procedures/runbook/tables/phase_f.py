@@ -10,11 +10,11 @@ _STOP_F0 = "plan shows any destroy; plan touches any other VM/resource; apply fa
 F0_GATES: tuple[Gate, ...] = (
     Gate(
         id="F0.plan",
-        short_title="the tofu plan adds one NIC to the gateway, nothing else",
+        short_title="the tofu plan adds one NIC to the gateway",
         phase=Phase.F,
         title=(
-            "the saved OpenTofu plan gives the gateway exactly one more NIC, and changes nothing "
-            "else"
+            "the saved OpenTofu plan gives the gateway exactly one more NIC, and changes no "
+            "other resource"
         ),
         section=_F0_SECTION,
         stop=_STOP_F0,

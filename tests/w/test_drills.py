@@ -24,7 +24,9 @@ def test_a_drained_worker_is_emptied_and_takes_pods_again(
 
     STOP: drain hangs on un-evictable pods, node not Schedulable after uncordon.
     """
-    run_drill(WorkerDrain(drill_context, record), watch)
+    drain = WorkerDrain(drill_context, record)
+    run_drill(drain, watch)
+    drain.check_after_recovery()
 
 
 @gate("W-2")

@@ -48,6 +48,10 @@ _TIMED_OUT_PATTERN = re.compile(r"global timeout reached|drain did not complete 
 _PROGRESS_LINE_PATTERN = re.compile(
     r"\(will retry after|^There are pending|^(?:pod|node)/|^ \S|^evicting |^W"
 )
+# The scheduler lists its reasons as in `0/6 nodes are available: 1 node(s) were unschedulable, …`.
+_SCHEDULER_REASON_PATTERN = re.compile(r"[:,] \d+ ([^,.]+)")
+_PLACEMENT_RULE_PATTERN = re.compile(r"affinity|topology spread|free ports", re.IGNORECASE)
+_CLOSED_NODE_PATTERN = re.compile(r"were unschedulable|had (?:untolerated )?taint")
 
 
 def list_evictable_pods(pods: Iterable[Pod]) -> tuple[Pod, ...]:
@@ -117,41 +121,89 @@ def check_node_emptied(
     return tuple(findings)
 
 
+def _is_excluded_by_own_rules(pod: Pod) -> bool:
+    """Return whether only its placement rules keep a pending pod from the schedulable nodes.
+
+    The scheduler's own reasons decide, because it also evaluates topology spread and volumes.
+    """
+    condition = pod.get_condition("PodScheduled")
+    if pod.node or pod.deleting or condition is None or condition.reason != "Unschedulable":
+        return False
+    reasons = [
+        reason
+        for reason in _SCHEDULER_REASON_PATTERN.findall(condition.message.partition(". ")[0])
+        if not _CLOSED_NODE_PATTERN.search(reason)
+    ]
+    return bool(reasons) and all(map(_PLACEMENT_RULE_PATTERN.search, reasons))
+
+
+def _list_replicas(
+    controller: Workload, controllers: Sequence[Workload], pods: Sequence[Pod]
+) -> list[Pod]:
+    """Return the pods of a controller, including those of a Deployment's ReplicaSets."""
+    uids = {controller.uid} | {
+        child.uid
+        for child in controllers
+        if child.controller and child.controller.uid == controller.uid
+    }
+    return [pod for pod in pods if pod.controller and pod.controller.uid in uids]
+
+
+def list_waiting_replicas(
+    evicted_pods: Iterable[Pod], controllers: Sequence[Workload], pods: Sequence[Pod]
+) -> tuple[Pod, ...]:
+    """Return the replacements of evicted pods that their own rules keep from all other nodes."""
+    affected, _ = _find_pod_controllers(evicted_pods, controllers)
+    waiting = list(filter(_is_excluded_by_own_rules, pods))
+    return tuple(
+        pod for controller in affected for pod in _list_replicas(controller, controllers, waiting)
+    )
+
+
 def check_replicas_rescheduled(
     evicted_pods: Iterable[Pod], controllers: Sequence[Workload], pods: Iterable[Pod], node: Node
 ) -> Findings:
     """Return a finding for each controller of an evicted pod that lacks ready replicas elsewhere.
 
+    A replica that its own placement rules keep from the other nodes may wait for the uncordon, as
+    long as another replica is ready.
+    """
+    elsewhere = [pod for pod in pods if pod.node != node.name]
+    qualifier = f"on nodes other than {node.name}"
+    return _check_replicas(evicted_pods, controllers, elsewhere, qualifier, may_wait=True)
+
+
+def check_replicas_returned(
+    waiting_pods: Iterable[Pod], controllers: Sequence[Workload], pods: Sequence[Pod], node: Node
+) -> Findings:
+    """Return a finding for each controller of these pods that lacks replicas after the uncordon."""
+    qualifier = f"after {node.name} was uncordoned"
+    return _check_replicas(waiting_pods, controllers, pods, qualifier, may_wait=False)
+
+
+def _check_replicas(
+    affected_pods: Iterable[Pod],
+    controllers: Sequence[Workload],
+    pods: Sequence[Pod],
+    qualifier: str,
+    *,
+    may_wait: bool,
+) -> Findings:
+    """Return a finding for each controller of the affected pods that lacks replicas among `pods`.
+
     Both the controller's status and the pods are counted, because the status may be out of date.
     """
-    healthy = [
-        pod.controller.uid
-        for pod in pods
-        if pod.controller and pod.healthy and pod.node != node.name
-    ]
-    findings, (affected, unknown) = [], _find_pod_controllers(evicted_pods, controllers)
+    findings = []
+    affected, unknown = _find_pod_controllers(affected_pods, controllers)
     for controller in affected:
-        replica_set_uids = {
-            child.uid
-            for child in controllers
-            if child.controller and child.controller.uid == controller.uid
-        }
-        ready = min(
-            controller.status.ready_replicas,
-            sum(uid == controller.uid or uid in replica_set_uids for uid in healthy),
-        )
+        replicas = _list_replicas(controller, controllers, pods)
+        ready = min(controller.status.ready_replicas, sum(pod.healthy for pod in replicas))
+        waiting = sum(map(_is_excluded_by_own_rules, replicas)) if may_wait and ready else 0
         if not controller.is_status_current:
-            findings.append(
-                Finding(
-                    f"{controller.kind_and_name} has not updated its status since it was changed"
-                )
-            )
-        elif ready < controller.desired:
-            findings.append(
-                _build_missing_replicas_finding(
-                    controller, ready, f"on nodes other than {node.name}"
-                )
-            )
+            message = f"{controller.kind_and_name} has not updated its status since it was changed"
+            findings.append(Finding(message))
+        elif ready + waiting < controller.desired:
+            findings.append(_build_missing_replicas_finding(controller, ready, qualifier))
     return combine_findings(findings, unknown)
 
 
@@ -189,15 +241,16 @@ def _find_pod_controllers(
 ) -> tuple[list[Workload], list[Finding]]:
     """Return the distinct controllers of the pods, and a finding for each unknown one.
 
-    A ReplicaSet is replaced by its Deployment.
+    A ReplicaSet is replaced by its Deployment. A workload that an operator owns stands for itself.
     """
     by_uid, owners, unknown = {controller.uid: controller for controller in controllers}, {}, []
     for pod in pods:
         # A Job's pods run to completion, so their number means nothing here.
         if (owner := pod.controller) is None or owner.kind == "Job":
             continue
-        if owner.uid in by_uid:
-            owner = by_uid[owner.uid].controller or owner
+        parent = by_uid[owner.uid].controller if owner.uid in by_uid else None
+        if parent and parent.kind == "Deployment":
+            owner = parent
         if owner.uid in by_uid:
             owners[owner.uid] = by_uid[owner.uid]
             continue

@@ -31,8 +31,11 @@ from rke2_acceptance.components.workers.drain import (
     check_node_emptied,
     check_pods_have_controllers,
     check_replicas_rescheduled,
+    check_replicas_returned,
     describe_pods_with_emptydir,
+    format_pod_names,
     list_evictable_pods,
+    list_waiting_replicas,
     require_all_replicas_ready,
 )
 from rke2_acceptance.components.workers.worker_drill import (
@@ -100,6 +103,7 @@ class WorkerDrain(WorkerDrill):
         self.controllers = Controllers(cluster, client)
         self.first_server = cluster.api_servers[0]
         self.pods_to_evict: tuple[Pod, ...] = ()
+        self._waiting_replicas: tuple[Pod, ...] = ()
         self.drain_step: Step
         self.deadline: Deadline
 
@@ -242,16 +246,15 @@ class WorkerDrain(WorkerDrill):
             f"every evicted pod is gone from {node.name}",
             within=ceil(self.deadline.remaining),
         )
-        context.wait_and_report(
-            lambda: check_replicas_rescheduled(
-                self.pods_to_evict,
-                self.controllers.all_controllers(),
-                self.pods.via_api().pods,
-                node,
-            ),
-            f"every controller that lost a pod on {node.name} has its replicas again",
-            within=limits.replicas_back,
-        )
+        message = f"every controller that lost a pod on {node.name} has its replicas again"
+        context.wait_until_passes(self._check_rescheduled, message, within=limits.replicas_back)
+        if self._waiting_replicas:
+            self.record("waited for the uncordon", sorted(map(str, self._waiting_replicas)))
+            message = (
+                "every workload is available; placement rules allow no other node for "
+                f"{format_pod_names(self._waiting_replicas)}"
+            )
+        context.show_line(message)
         if cordon_findings := check_node_cordoned(self.nodes.node_object(node), node):
             raise InconclusiveError(
                 format_findings(
@@ -259,6 +262,28 @@ class WorkerDrain(WorkerDrill):
                 )
             )
         return ()
+
+    def _check_rescheduled(self) -> Findings:
+        """Return findings for missing replicas, and remember those that wait for the uncordon."""
+        controllers = self.controllers.all_controllers()
+        pods = self.pods.via_api().pods
+        self._waiting_replicas = list_waiting_replicas(self.pods_to_evict, controllers, pods)
+        return check_replicas_rescheduled(self.pods_to_evict, controllers, pods, self.target)
+
+    def check_after_recovery(self) -> None:
+        """Wait until the replicas that no other node could take are Ready again."""
+        if not self._waiting_replicas:
+            return
+        self.context.wait_and_report(
+            lambda: check_replicas_returned(
+                self._waiting_replicas,
+                self.controllers.all_controllers(),
+                self.pods.via_api().pods,
+                self.target,
+            ),
+            f"the replicas that waited for {self.target.name} are Ready",
+            within=self._limits.replicas_back,
+        )
 
     def _check_and_log_drain(self) -> Findings:
         """Return findings unless the drain succeeded, and log its outcome and output."""

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec import convert
 
 from rke2_acceptance.cluster.inventory.cluster import Label
-from rke2_acceptance.cluster.queries.kube.model import OwnerReference
+from rke2_acceptance.cluster.queries.kube.model import Condition, OwnerReference
 from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
 from rke2_acceptance.cluster.queries.kube.pods import parse_pods
 from rke2_acceptance.cluster.queries.kube.workloads import (
@@ -25,8 +25,10 @@ from rke2_acceptance.components.workers.drain import (
     check_node_emptied,
     check_pods_have_controllers,
     check_replicas_rescheduled,
+    check_replicas_returned,
     describe_pods_with_emptydir,
     list_evictable_pods,
+    list_waiting_replicas,
     require_all_replicas_ready,
 )
 from rke2_acceptance.components.workers.worker_drill import (
@@ -114,6 +116,65 @@ def test_controller_status_and_pods_must_both_show_all_replicas():
         assert finding.startswith("Deployment default/web has 1 of 2 replicas ready on nodes other")
     (finding,) = check_rescheduled(make_controller(generation=2), pods=RESCHEDULED)
     assert "has not updated its status" in finding
+
+
+ANTI_AFFINITY = "2 node(s) didn't match pod anti-affinity rules"
+
+
+def make_pending_pod(reasons):
+    message = (
+        "0/6 nodes are available: 1 node(s) were unschedulable, 3 node(s) had untolerated taint "
+        f"{{node-role.kubernetes.io/control-plane: true}}, {reasons}. preemption: 0/6 nodes are "
+        "available: 2 No preemption victims found for incoming pod, 4 Preemption is not helpful."
+    )
+    fields = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
+    condition = convert(fields | {"message": message}, Condition)
+    return pod("web-p", node="", phase="Pending", conditions=(condition,))
+
+
+@pytest.mark.parametrize(
+    ("reasons", "may_wait"),
+    [
+        (ANTI_AFFINITY, True),
+        ("2 node(s) didn't match pod topology spread constraints", True),
+        ("2 node(s) didn't have free ports for the requested pod ports", True),
+        ("2 node(s) didn't match Pod's node affinity/selector", True),
+        ("2 Insufficient memory", False),
+        ("1 node(s) didn't match pod anti-affinity rules, 1 Too many pods", False),
+        ("2 node(s) had untolerated taint(s)", False),
+    ],
+)
+def test_only_its_own_placement_rules_let_a_replica_wait(reasons, may_wait):
+    controller = make_controller(ready=1)
+    pods = [RESCHEDULED[0], make_pending_pod(reasons)]
+
+    assert (check_rescheduled(controller, pods=pods) == ()) is may_wait
+    assert bool(list_waiting_replicas([WEB], [REPLICA_SET, controller], pods)) is may_wait
+
+
+def test_the_only_replica_may_not_wait():
+    controller = make_controller(desired=1, ready=0)
+
+    (finding,) = check_rescheduled(controller, pods=[make_pending_pod(ANTI_AFFINITY)])
+
+    assert "has 0 of 1 replicas ready" in finding
+
+
+def test_a_waiting_replica_must_return_after_the_uncordon():
+    waiting = make_pending_pod(ANTI_AFFINITY)
+    controllers = [REPLICA_SET, make_controller()]
+
+    assert check_replicas_returned([waiting], controllers, [RESCHEDULED[0], WEB], NODE) == ()
+    (finding,) = check_replicas_returned([waiting], controllers, [RESCHEDULED[0], waiting], NODE)
+    assert "has 1 of 2 replicas ready after rke-platform01 was uncordoned" in finding
+
+
+def test_a_statefulset_that_an_operator_owns_is_counted():
+    operator = OwnerReference("Prometheus", "main", "p", controller=True)
+    workload = make_controller(StatefulSet, "s", desired=1, ready=1, owners=[operator])
+    moved = pod("db-0", controller=OwnerReference("StatefulSet", "db", "s"), on="rke-platform03")
+
+    assert check_rescheduled(workload, pods=[moved], evicted=[moved]) == ()
 
 
 def test_statefulset_is_checked_and_job_is_ignored():

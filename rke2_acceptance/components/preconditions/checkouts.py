@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import (
@@ -73,6 +74,7 @@ _STRICT_GIT_OPTIONS = (
     "-c core.quotePath=true "
 )
 _STATUS_ARGUMENTS = "status --porcelain --untracked-files=normal --ignore-submodules=none"
+_UNTRACKED_PREFIX = "?? "
 _UNSHALLOW_ARGUMENTS = Fix("fetch --unshallow origin")
 
 REQUIRED_ADR_FILES: Final = ("ADR-0004-rke2-api-endpoint.md", "ADR-0005-cilium-first-addon.md")
@@ -122,7 +124,8 @@ class Checkout:
         head: the ID of the checked-out commit.
         contains_commit: whether the required commit is HEAD or an ancestor of it.
         reviewed: whether HEAD is `REVIEWED_REF` or an ancestor of it.
-        changes: the lines of `git status --porcelain`; unknown if Git is set to skip some files.
+        changes: the lines of `git status --porcelain`, without the files that OpenTofu leaves;
+            unknown if Git is set to skip some files.
     """
 
     location: CheckoutLocation
@@ -182,7 +185,7 @@ def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Chec
         else value_or_unknown(read_contains),
         reviewed=value_or_unknown(lambda: _is_reviewed(location, reviewed, shallow, status)),
         changes=value_or_unknown(
-            lambda: _list_uncommitted_changes(location, inside, status, hidden)
+            lambda: _list_uncommitted_changes(observer.cluster, location, inside, status, hidden)
         ),
     )
 
@@ -235,7 +238,11 @@ def _is_ancestor(location: CheckoutLocation, ancestry: Result, shallow: Result) 
 
 
 def _list_uncommitted_changes(
-    location: CheckoutLocation, work_tree: Result, status: Result, hidden_files: Result
+    cluster: Cluster,
+    location: CheckoutLocation,
+    work_tree: Result,
+    status: Result,
+    hidden_files: Result,
 ) -> tuple[str, ...]:
     """Return the lines of `git status`, or raise `InconclusiveError` if it may hide changes."""
     subdirectory = parse_stdout(require_success(work_tree), parse_work_tree_prefix)
@@ -244,7 +251,8 @@ def _list_uncommitted_changes(
         raise InconclusiveError(
             location.build_finding(message, Fix("config --unset core.worktree"))
         )
-    if changes := parse_stdout(require_success(status), parse_git_status):
+    lines = parse_stdout(require_success(status), parse_git_status)
+    if changes := tuple(line for line in lines if not _is_left_by_tofu(line, cluster)):
         return changes
     if subdirectory:
         # From a subdirectory, Git does not list the skipped files in the rest of the checkout.
@@ -260,6 +268,18 @@ def _list_uncommitted_changes(
             location.build_finding(message, hint, *truncate_detail_lines(paths))
         )
     return ()
+
+
+def _is_left_by_tofu(status_line: str, cluster: Cluster) -> bool:
+    """Return whether a line of `git status` is the untracked plan, or a file of `tofu init`.
+
+    Phase F tells the operator to create these files in the checkout, and to keep them there.
+    """
+    if cluster.tofu is None or not status_line.startswith(_UNTRACKED_PREFIX):
+        return False
+    path = "/" + status_line.removeprefix(_UNTRACKED_PREFIX).strip('"')
+    names = (PurePosixPath(cluster.tofu.plan).name, ".terraform/", ".terraform.lock.hcl")
+    return any(path.endswith(f"/{name}") for name in names)
 
 
 def _require_exit_0_or_1(location: CheckoutLocation, result: Result) -> CommandResult:
@@ -333,18 +353,10 @@ def check_checkout_on_clean_main(checkout: Checkout | NoCheckout, cluster: Clust
     This shows that the files that a gate reads there are reviewed. Gates 0.2 and E.0 check for the
     required commit.
     """
+    del cluster  # Tests that were written for earlier releases pass it.
     if isinstance(checkout, NoCheckout):
         return check_checkout_clean_and_reviewed(checkout)
-    changes = checkout.changes
-    if cluster.tofu and not isinstance(changes, Unknown):
-        # The saved plan is expected to be an untracked file in the checkout.
-        plan = f"/{cluster.tofu.plan}"
-        changes = tuple(
-            change for change in changes if not (change.startswith("?? ") and change.endswith(plan))
-        )
-    return check_checkout_clean_and_reviewed(
-        replace(checkout, contains_commit=True, changes=changes)
-    )
+    return check_checkout_clean_and_reviewed(replace(checkout, contains_commit=True))
 
 
 def summarize_checkout(checkout: Checkout | NoCheckout) -> dict[str, Any]:

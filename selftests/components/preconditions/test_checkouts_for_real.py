@@ -15,6 +15,7 @@ from selftests.components.preconditions.git_helpers import (
     get_outcome,
     make_checkout,
 )
+from selftests.components.world import wetopi
 
 
 def check_checkout(cluster):
@@ -282,3 +283,26 @@ def test_adrs_must_be_in_the_decisions_directory(path, expected, checkout):
     checkout.commit("Decide", **{f"{path}/{name}": "Accepted.\n" for name in names})
     docs = Checkouts(checkout.cluster(), LocalClient()).docs()
     assert get_outcome(lambda: checkouts.check_required_adrs_merged(docs))[0] == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "verdict"),
+    [
+        ("ceph-leg.tfplan", "PASS"),
+        ("ansible/ceph-leg.tfplan", "PASS"),
+        ("ansible/.terraform/modules/modules.json", "PASS"),
+        ("ansible/override.tf", "FAIL"),
+        ("ansible/ceph-leg.tfplan.tf", "FAIL"),
+    ],
+)
+def test_only_the_files_that_tofu_leaves_may_be_untracked(checkout, name, verdict):
+    checkout.write(name, "content\n")
+
+    assert check_checkout(replace(checkout.cluster(), tofu=wetopi().tofu))[0] == verdict
+
+
+def test_a_saved_plan_does_not_excuse_a_hidden_change(checkout):
+    checkout.write("ansible/ceph-leg.tfplan", "content\n")
+    assumed_unchanged(checkout)
+
+    assert check_checkout(replace(checkout.cluster(), tofu=wetopi().tofu))[0] == "UNKNOWN"

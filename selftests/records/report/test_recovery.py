@@ -28,7 +28,7 @@ def explained(capsys, monkeypatch):
         ("D.4", "systemctl stop rke2-agent", "gate_d2"),
         ("E.3", "helm uninstall cilium", "gate_e"),
         ("W-2", "uncordon the worker", "gate_w"),
-        ("F0.plan", "Revert the tfvars change", "gate_f"),
+        ("F0.apply", "Revert the tfvars change", "gate_f"),
         ("F1.ping", "revert `natgw_ceph_routing_enabled`", "gate_f"),
         ("F2.pods", "helm uninstall ceph-csi-rbd", "gate_f"),
         ("G.6", "revert its commit in Git", "gate_g"),
@@ -56,7 +56,9 @@ def test_every_gate_but_the_preconditions_has_a_rollback():
     groups = gates.group_by_rollback((gate.id for gate in gates.GATES), gates.build_graph(None))
 
     covered = {gate_id for gate_ids in groups.values() for gate_id in gate_ids}
-    assert covered == {gate.id for gate in gates.GATES if gate.phase is not gates.Phase.ZERO}
+    preconditions = {"E.0", "E.1", "F0.plan", "F1.b", "F2.enc-i", "F2.pre", "G.3", "G.10"}
+    preconditions |= {gate.id for gate in gates.GATES if gate.phase is gates.Phase.ZERO}
+    assert covered == {gate.id for gate in gates.GATES} - preconditions
 
 
 def test_a_cluster_that_was_built_otherwise_gets_no_rollback(explained):

@@ -25,6 +25,7 @@ from rke2_acceptance.records.applylog.redaction.encodings import (
     list_password_forms,
     list_secret_forms,
 )
+from rke2_acceptance.records.applylog.redaction.quoted_text import redact_quoted_strings
 from rke2_acceptance.records.applylog.redaction.repeated_input import REPEATED_INPUT_RULES
 from rke2_acceptance.records.applylog.redaction.rules import (
     REDACTION_RULES,
@@ -310,10 +311,11 @@ class Redactor:
         cleaned = self.redact_text(kind + text[: length + TRUNCATION_MARGIN]).removeprefix(kind)
         return cleaned[:-TRUNCATION_MARGIN], False
 
-    def _redact_once(self, original: str) -> str:
-        """Apply every redaction rule to the text one time."""
+    def _apply_rules(self, text: str) -> str:
+        """Apply the rules by name and shape, first inside the text's quoted strings."""
+        text = redact_quoted_strings(text, self._apply_rules)
         # URLs come first, because another rule could remove the `@` that ends a password.
-        text = hide_url_passwords(hide_secret_objects(original))
+        text = hide_url_passwords(hide_secret_objects(text))
         has_secret_name = bool(find_secret_names(text))
         text = _hide_pem_blocks(hide_secret_fields(text) if has_secret_name else text)
         keywords = set(filter(fold_case(text).__contains__, _KEYWORDS))
@@ -324,6 +326,11 @@ class Redactor:
             for pattern in (_YAML_SECRET_BLOCK, _YAML_SECRET_LIST, _SECRET_LINE):
                 text = pattern.sub(partial(_hide_value, self._hosts), text)
             text = _hide_assignments(text, self._hosts)
+        return text
+
+    def _redact_once(self, original: str) -> str:
+        """Apply every rule to the text one time, and hide the learned secrets."""
+        text = self._apply_rules(original)
         # The set is copied because another thread may learn a secret meanwhile.
         text = _hide_literals(text, original, tuple(self._literals), self._is_public)
         if not self._password_pieces:

@@ -271,6 +271,15 @@ REDACTION_RULES = (
     build_prefix_rule(
         r"(?im)^([ \t]*(?:auth_pass|requirepass|masterauth)[ \t]++)[^\s;]++", "pass", "masterauth"
     ),
+    # The same line after a quotation mark, a brace, or the prefix that grep, diff or pytest adds.
+    build_prefix_rule(
+        r"(?im)((?:[\"'{:#!<>+-]|^E|\\n|auth_type[ \t]++\w++)[ \t]*+"
+        r"(?:auth_pass|requirepass|masterauth)[ \t]++)(?!\[redacted\]|[\"'][\s,)\]])"
+        r"[^\s;]+?(?=[\"'][,)\]}]{0,8}(?!\S)|[\s;]|\Z)",
+        "auth_pass",
+        "requirepass",
+        "masterauth",
+    ),
     build_prefix_rule(r"(?i)(\blogin[ \t]+\S{1,128}+[ \t]+password[ \t]+)\S++", "login"),
     *_PROSE_RULES,
     *_OPTION_RULES,

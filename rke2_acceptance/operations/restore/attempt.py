@@ -24,7 +24,7 @@ _SHARED_FIELDS: Final = (
     *("revision", "began_by", "snapshot_name", "nodes", "uid", "off", "destroyed", "accepted"),
     *("baselines", "follows_manual_reset", "outdated_hashes", "plans", "removed_nodes"),
     *("returned", "restart_round", "old_peer_ids", "old_member_ids", "is_overwritten"),
-    *("sightings", "accepted_sightings"),
+    *("sightings", "accepted_sightings", "counted_answers"),
     *("step_number", "step_title", "had_quorum", "is_over", "database_indexes"),
 )
 
@@ -71,6 +71,7 @@ class Attempt(msgspec.Struct, kw_only=True):
         sightings: When each lost server was last seen running before the reset, in seconds on the
             servers' clocks. See `sightings.py`.
         accepted_sightings: The latest of those times for which the loss was accepted.
+        counted_answers: The markers of `sightings.sh` that `sightings` already includes.
         had_quorum: Whether any API server was ready when the attempt began.
         follows_manual_reset: Whether etcd was reset by hand during a restore that this replaces.
         returned: The servers that may be serving their old data, as last seen since the reset.
@@ -121,6 +122,7 @@ class Attempt(msgspec.Struct, kw_only=True):
     is_overwritten: bool = False
     sightings: dict[str, int] = {}
     accepted_sightings: dict[str, int] = {}
+    counted_answers: tuple[str, ...] = ()
     had_quorum: bool = False
     follows_manual_reset: bool = False
     returned: tuple[str, ...] = ()

@@ -307,11 +307,7 @@ step_reset() {
     require_no_running_reset
     require_no_manual_reset
     require_version "$VERSION"
-    ! grep -qsF "\"may_lose_writes\":true" "$HERE/shared.json" ||
-        refuse "a lost server has run since the database was copied"
-    for ADDRESS in $PEER_ADDRESSES; do
-        ! is_port_open "$ADDRESS/2380" || refuse "etcd runs on $ADDRESS"
-    done
+    require_silent_peers
     if [ "$(digest_of "$KEPT/snapshot")" != "$DIGEST" ]; then
         rm -f "$HERE/uploaded"
         refuse "$KEPT/snapshot is not the verified snapshot"

@@ -25,6 +25,8 @@ from rke2_acceptance.operations.restore.state import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
 
 OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
@@ -66,6 +68,7 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
         markers=frozenset(marker_times),
         marker_times=marker_times,
         clock=now,
+        answers=_parse_answers(cluster, marker_times),
         shared=_parse_shared("".join(lines["shared.json"])),
         history=tuple(filter(None, map(_parse_history_entry, lines["history"]))),
         reset_signs=get_all("reset-sign"),
@@ -90,6 +93,16 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
         start_age=min(now - last_start, get_number("uptime", now)),
         members=_parse_members(cluster, "".join(lines["members"])),
     )
+
+
+def _parse_answers(cluster: Cluster, markers: Iterable[str]) -> dict[str, str]:
+    """Return the server that each marker of the form `answered-NUMBER-ADDRESS` is about."""
+    names = {scripts.get_node_address(node): node.name for node in cluster.etcd_nodes}
+    return {
+        marker: names.get(marker.split("-", 2)[-1], "")
+        for marker in markers
+        if marker.startswith("answered-")
+    }
 
 
 def _parse_record(attempt_id: str, text: str) -> AttemptRecord:

@@ -34,7 +34,7 @@ SYSTEM_PATHS: Final = {
 }
 # The last two belong to the controller manager and the scheduler.
 _SERVER_PORTS: Final = (2379, 2380, 6443, 9345, 10257, 10259)
-_STEP_SCRIPTS: Final = ("reset-signs.sh", "containers.sh", "rollback.sh", "node.sh")
+_STEP_SCRIPTS: Final = ("reset-signs.sh", "containers.sh", "rollback.sh", "sightings.sh", "node.sh")
 _VOLUME_PATTERN: Final = (
     "^/dev/(rbd|nbd)|/kubernetes.io[~/](csi|rbd|cephfs|nfs|iscsi|fc|local-volume)/"
 )

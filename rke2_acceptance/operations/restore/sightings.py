@@ -49,13 +49,44 @@ def record_sightings(attempt: Attempt, observation: Observation, *, is_accepted:
     observers = observation.servers or list(observation.nodes.values())
     now = max((state.clock for state in observers), default=0)
     for name in running | returned:
-        accepted_at = attempt.accepted_sightings.get(name, 0)
-        attempt.sightings[name] = max(now, attempt.sightings.get(name, 0), accepted_at + 1)
+        _add_sighting(attempt, name, now)
+    _count_answers(attempt, observation)
     if is_accepted and not running:
         for name in attempt.unaccepted_sightings:
             attempt.accepted_sightings[name] = attempt.sightings[name]
     if attempt.unaccepted_sightings or not attempt.accepted_sightings:
         attempt.accepted.pop(RISK, None)
+
+
+def _add_sighting(attempt: Attempt, name: str, seen_at: int) -> None:
+    """Record a sighting that no earlier acceptance covers, even if a clock has gone back."""
+    accepted_at = attempt.accepted_sightings.get(name, 0)
+    attempt.sightings[name] = max(seen_at, attempt.sightings.get(name, 0), accepted_at + 1)
+
+
+def _count_answers(attempt: Attempt, observation: Observation) -> None:
+    """Record, once each, the sightings that the node's script stored when it refused the reset."""
+    for state in observation.list_marked(attempt.id, "record"):
+        for marker, server in state.answers.items():
+            if marker in attempt.counted_answers:
+                continue
+            attempt.counted_answers += (marker,)
+            for name in [server] if server else attempt.off:
+                _add_sighting(attempt, name, state.marker_times[marker])
+
+
+def list_local_sightings(attempt: Attempt, observation: Observation) -> list[str]:
+    """Return the lost servers whose sighting is not yet stored on the server that will reset."""
+    first = observation.nodes.get(attempt.server)
+    if not (first and first.shared and first.record.id == attempt.id):
+        return []
+    if not _is_watching(attempt, observation):
+        return []
+    stored = set(first.shared.unaccepted_sightings)
+    for marker, name in first.answers.items():
+        if marker not in first.shared.counted_answers:
+            stored.add(name)
+    return [name for name in attempt.unaccepted_sightings if name not in stored]
 
 
 def merge_sightings(attempt: Attempt, copies: Iterable[Attempt]) -> None:

@@ -113,6 +113,8 @@ class NodeState:
         machine: Its machine ID and its host name.
         markers: The files that the steps of its latest attempt have left. See `node.sh`.
         marker_times: When each was written, in seconds on the node's clock, as is `clock`.
+        answers: For each marker that says that another etcd answered the step `reset`, the name
+            of that server. It is "" if the inventory does not have the address.
         shared: A server's copy of what operators have decided about that attempt.
         reset_signs: The reset flag, the databases that resets have moved, and the member's name.
         endangered_mounts: The mounts that rke2-killall.sh could remove, if the node is to run it.
@@ -137,6 +139,7 @@ class NodeState:
     markers: frozenset[str] = frozenset()
     marker_times: Mapping[str, int] = field(default_factory=dict)
     clock: int = 0
+    answers: Mapping[str, str] = field(default_factory=dict)
     shared: Attempt | None = None
     history: tuple[HistoryEntry, ...] = ()
     reset_signs: tuple[str, ...] = ()

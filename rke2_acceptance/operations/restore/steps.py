@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -29,6 +30,7 @@ from rke2_acceptance.operations.restore.actions import (
     Wait,
 )
 from rke2_acceptance.operations.restore.attempt import Attempt
+from rke2_acceptance.operations.restore.context import RestoreContext, RestoreRequest
 from rke2_acceptance.operations.restore.decision import choose_next, estimate_action_count
 from rke2_acceptance.operations.restore.private_files import remove_stale_parts, show_private_files
 from rke2_acceptance.operations.restore.rollback_checks import INSTALLER_FILE
@@ -42,7 +44,6 @@ from rke2_acceptance.records.applylog.restore import COMMANDS, HEADLINE, RESTORE
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from rke2_acceptance.operations.restore.context import RestoreContext
     from rke2_acceptance.operations.restore.state import Observation
 
 # A reset usually takes less. After that, `next` returns as soon as the logs show a cause.
@@ -53,6 +54,9 @@ _MAX_NAMES: Final = 8
 def resume_attempt(ctx: RestoreContext) -> None:
     """Load the attempt that `before` has stored, and add this command's statements to it."""
     stored = ctx.run.workspace.load()
+    seen = ctx.run.workspace.load_sightings()
+    if seen and not (stored and stored.id == seen.id):
+        _share_sightings(ctx)
     if stored is None:
         hint = "run `restore before`, which also adopts a restore that a colleague has begun"
         raise InconclusiveError(Finding("no restore was begun from this directory", hint=hint))
@@ -66,6 +70,30 @@ def resume_attempt(ctx: RestoreContext) -> None:
         ctx.authorize()
     takeover.save_attempt(ctx)
     record_summary(ctx)
+
+
+def _share_sightings(ctx: RestoreContext) -> None:
+    """Store what `status` has seen of a colleague's restore on the servers, and then stop."""
+    # This workstation has not taken that restore over, so its statements do not apply to it.
+    ctx = replace(ctx, run=replace(ctx.run, request=RestoreRequest(ctx.request.step)))
+    takeover.find_open_attempt(ctx)
+    if not sightings.list_local_sightings(ctx.attempt, ctx.observation):
+        return
+    takeover.remember_sightings(ctx)
+    if not sightings.list_local_sightings(ctx.attempt, ctx.observe()):
+        ctx.show("note", [f"The sighting is now stored on {ctx.attempt.server}."])
+    _show_local_sightings(ctx)
+    ctx.require(_check_nodes_for_status)
+
+
+def _show_local_sightings(ctx: RestoreContext) -> None:
+    """Show how to store the sightings that would not yet hold back the reset."""
+    if names := sightings.list_local_sightings(ctx.attempt, ctx.observation):
+        warning = (
+            f"The sighting of {', '.join(names)} is local to this workstation. To hold back the "
+            "reset for everyone, store it on the servers now:"
+        )
+        ctx.show("danger", [warning, ctx.run.format_command("next")])
 
 
 def record_reset(ctx: RestoreContext) -> None:
@@ -276,7 +304,7 @@ def _show_options(ctx: RestoreContext, stop: Stop) -> None:
         start = "this has been done"
     else:
         start = "not offered, because the snapshot was not fully restored"
-    replace = f'`--replace="{ctx.attempt.id}: REASON" --authorize=NAME`'
+    replacement = f'`--replace="{ctx.attempt.id}: REASON" --authorize=NAME`'
     machines = "snapshots of their machines, which erases everything since those were taken"
     if ctx.cluster.has(Part.RUNBOOK_SITE):
         machines = "pre-rke2-apply in Proxmox, which erases everything since before phase B"
@@ -284,7 +312,7 @@ def _show_options(ctx: RestoreContext, stop: Stop) -> None:
     options = [
         "only the lead may choose one, with a new authorization:",
         f"1. start {server} normally: {start}",
-        f"2. {FREEZE_ADVICE.options[1]}: add {replace} to `restore before`",
+        f"2. {FREEZE_ADVICE.options[1]}: add {replacement} to `restore before`",
         f"3. roll ALL servers back together to {machines}",
         f"4. {FREEZE_ADVICE.options[-1]}",
     ]
@@ -300,6 +328,7 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
     attempt = ctx.attempt
     observation = ctx.observation
     takeover.remember_observation(ctx)
+    _show_local_sightings(ctx)
     _show_state(ctx)
     agents: dict[str, list[str]] = {}
     for state in observation.nodes.values():

@@ -188,7 +188,8 @@ def remember_sightings(ctx: RestoreContext) -> None:
     is_accepted = sightings.RISK in ctx.request.accepted and not ctx.run.has_checked_sightings
     ctx.run.has_checked_sightings = True
     sightings.record_sightings(attempt, ctx.observation, is_accepted=is_accepted)
-    if attempt.encode_shared() == earlier:
+    is_local = sightings.list_local_sightings(attempt, ctx.observation)
+    if attempt.encode_shared() == earlier and not is_local:
         return
     if attempt.sightings:
         ctx.run.workspace.save_sightings(attempt)

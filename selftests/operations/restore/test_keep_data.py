@@ -396,3 +396,47 @@ def test_after_a_failed_reset_the_advice_keeps_the_data(lab):
     assert f'--replace="{attempt.id}: REASON"' in refusal
     lab.begin(snapshot=attempt.snapshot_file, **options)
     assert not lab.workspace.load().keeps_data
+
+
+def set_links(lab, state):
+    for name in (SECOND, THIRD):
+        lab.call(setattr, lab.world.hosts[name], "link", state)
+    lab.pass_time()
+
+
+def print_reset_and_reconnect_lost_servers(lab):
+    """Return the line of the reset, which was printed while the other servers were away."""
+    set_links(lab, LinkState.DOWN)
+    begin(lab, off={SECOND: "burnt", THIRD: "burnt"}, accepted=ACCEPTED)
+    (line,) = lab.advance("reset").commands
+    set_links(lab, LinkState.UP)
+    return line
+
+
+@pytest.mark.thorough
+def test_a_sighting_by_the_script_alone_holds_back_the_reset(lab):
+    line = print_reset_and_reconnect_lost_servers(lab)
+    for _ in range(2):
+        set_links(lab, LinkState.UP)
+        assert "etcd runs on" in lab.try_command(line)[1]
+        set_links(lab, LinkState.DOWN)
+        assert "has run since the database was copied" in lab.try_command(line)[1]
+        assert "local to this workstation" not in lab.step("status").text
+        assert f"{SECOND}, {THIRD} ran after" in lab.step("next").failures["action"]
+        assert "has run since the database was copied" in lab.try_command(line)[1]
+        assert line in lab.accept("lost-writes").text
+    assert lab.try_command(line)[0] == 0
+
+
+@pytest.mark.thorough
+def test_a_colleague_stores_a_local_sighting_with_the_printed_command(lab):
+    line = print_reset_and_reconnect_lost_servers(lab)
+    own_workspace = lab.workspace
+    lab.hand_over()
+    assert "store it on the servers now:\ndanger restore next" in lab.step("status").text
+    set_links(lab, LinkState.DOWN)
+    assert f"The sighting is now stored on {FIRST}" in lab.step("next").text
+    assert "local to this workstation" not in lab.step("status").text
+    assert "a lost server has run" in lab.try_command(line)[1]
+    lab.workspace = own_workspace
+    assert f"{SECOND}, {THIRD} ran after" in lab.step("next").failures["action"]

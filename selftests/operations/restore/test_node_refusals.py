@@ -57,6 +57,10 @@ PEER = (
     f"{STOPPED}; set_value ROLE peer; touch $H/set-aside; rm -r $DB/etcd; "
     "echo https >config.yaml.d/zzz-restore-server.yaml"
 )
+REFUSED_FOR_PEER = (
+    """echo '{"database_indexes":{"first":7}}' >$H/shared.json; touch port-is-open; """
+    "! sh $H/*.sh reset 2>/dev/null; rm port-is-open"
+)
 NOT_CURRENT = {"echo two >STATE_DIR/current": "not the current one"}
 CLOSED = {"touch $H/closed": "is over"}
 CANCELLED = {"touch $H/cancelled": "was abandoned"}
@@ -175,6 +179,7 @@ STEPS = [
             "touch $DB/reset-flag": "reset by hand",
             "set_value ROLE peer": "another server",
             "touch port-is-open": "etcd runs on peer",
+            REFUSED_FOR_PEER: "another server has run",
             """echo '{"may_lose_writes":true}' >$H/shared.json""": "a lost server has run",
             "echo more >>$KEPT/snapshot": "not the verified snapshot",
         },

@@ -11,7 +11,7 @@ from typing import Final
 # An apostrophe opens no string. The closing quotation mark may have been cut off.
 _STRING: Final = re.compile(
     r"""(?P<quote>["'])(?:(?<!\w.)|(?<=\bb.))"""
-    r"""(?P<body>(?:[^"'\\\n]++|\\.|(?!(?P=quote))["'])*+)(?P<end>(?P=quote)?)"""
+    r"""(?P<body>(?>[^"'\\\n]++|\\.|(?!(?P=quote))["'])*+)(?P<end>(?P=quote)?)"""
 )
 _ESCAPED_SPACE: Final = re.compile(r"\\[nrt]")
 _ESCAPE: Final = re.compile(r"\\.")

@@ -97,7 +97,9 @@ def test_a_drill_that_is_refused_or_skips_itself_has_not_started(fields, has_sta
 def test_a_refused_drill_blocks_the_next_only_if_it_has_caused_a_fault(has_confirmed_fault):
     attempt = GateAttempt(CUSTOM_DRILL, None, "key", datetime.now(UTC), drill_admitted=True)
     attempt.not_run = NotRunError(Verdict.BLOCKED, "the second node is the only server")
-    activity = DrillActivity(is_repeat=False, has_confirmed_fault=has_confirmed_fault)
+    activity = DrillActivity(
+        is_repeat=False, guard=MagicMock(), has_confirmed_fault=has_confirmed_fault
+    )
     run = MagicMock(failed_drill=None, drill_activity=activity)
     run.recorder.record.return_value.verdict = Verdict.BLOCKED
     Run.finish_gate(run, attempt)

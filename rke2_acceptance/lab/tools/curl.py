@@ -157,7 +157,7 @@ async def _connect(call: Invocation, address: str, port: int, timeout: float) ->
         if attempt.outcome is TcpOutcome.NO_ROUTE
         else "Couldn't connect to server"
     )
-    if port not in PROCESS_BY_PORT:
+    if port not in PROCESS_BY_PORT and not serves_metrics_at(call.world, call.host, address, port):
         call.record_absent(f"service at {address}:{port}")
     raise _CurlError(7, f"Failed to connect to {address} port {port} after 0 ms: {reason}")
 

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import inspect
 import sys
-from dataclasses import dataclass
+import threading
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.cluster.queries.milestones import FAULT_CONFIRMED, LOCKING
 from rke2_acceptance.cluster.queries.query import BoundQueryMethod
 from rke2_acceptance.cluster.queries.requests import (
@@ -20,13 +22,17 @@ from rke2_acceptance.cluster.queries.requests import (
     KubeGet,
     format_kube_request,
 )
+from rke2_acceptance.drills.disruptive_commands import CommandEffect, list_effects, only_starts_rke2
+from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import run_drill
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.requests import Request
     from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.session.changes.server_guard import ServerGuard
 
 _LIBRARIES: Final = frozenset({__name__.partition(".")[0], "testinfra"})
 _HOST_MODULES: Final = ("testinfra.", "rke2_acceptance.cluster.transport.host")
@@ -39,6 +45,7 @@ _PACKAGES_WITH_QUERIES: Final = (
     *("cluster.queries.host.", "cluster.queries.kube."),
     *("components.", "drills.", "operations.", "session."),
 )
+_RUN_DRILL: Final = (run_drill.__module__, run_drill.__name__)
 _RELAYING_MODULES: Final = (__name__, "drills.read_only_context", "operations.health.context")
 """The modules of those packages that only pass on a test's commands, as `read_stdout` does."""
 
@@ -49,6 +56,8 @@ class DrillActivity:
 
     Attributes:
         is_repeat: Whether the alarm of an earlier attempt was open when this one started.
+        guard: Decides about the commands that would take a node down.
+        refusal: The first refusal of a command, which counts even if the test catches it.
         context: The test's `drill_context`, if it has one.
         has_confirmed_fault: Whether a call of `run_drill` has seen its fault occur.
         has_sent_change: Whether it has used a function that is meant for changes, unlike
@@ -58,10 +67,13 @@ class DrillActivity:
     """
 
     is_repeat: bool
+    guard: ServerGuard
+    refusal: DrillRefusedError | None = None
     context: DrillContext | None = None
     has_confirmed_fault: bool = False
     has_sent_change: bool = False
     own_change: str = ""
+    _guard_lock: threading.Lock = field(default_factory=threading.Lock)
 
     @property
     def awaits_recovery(self) -> bool:
@@ -77,19 +89,57 @@ class DrillActivity:
         """Record a step that is being logged. Taking the lock does not count."""
         if title == FAULT_CONFIRMED:
             self.has_confirmed_fault = True
-        if title != LOCKING and (run_drill.__module__, run_drill.__name__) not in _list_calls():
+        if title != LOCKING and _RUN_DRILL not in _list_calls():
             self.has_sent_change = True
             self.own_change = self.own_change or "a step of its own"
 
-    def record_requests(self, requests: Iterable[Request]) -> None:
-        """Record requests that are about to be sent, whether or not they will be answered."""
+    def record_requests(self, requests: Sequence[Request]) -> None:
+        """Record requests that are about to be sent, whether or not they will be answered.
+
+        Raises:
+            DrillRefusedError: One of them would take a node down unsafely, so none may be sent.
+        """
         calls = _list_calls()
+        if (__name__, self._ask_guard.__name__) in calls:
+            return  # These are the guard's own queries.
+        # `run_drill` has already applied its stricter policy, and its undo is never refused.
+        if _RUN_DRILL not in calls:
+            self._ask_guard(requests)
         for request in requests:
+            if self.refusal and self._starts_running_server(request):
+                continue
             is_change = _is_meant_as_change(request, calls)
             is_command = isinstance(request, HostCommand | KubeExec)
             self.has_sent_change |= is_change
             if is_change or (is_command and not any(map(_writes_queries, calls))):
                 self.own_change = self.own_change or _describe_change(request)
+
+    def _ask_guard(self, requests: Sequence[Request]) -> None:
+        """Pass the commands that affect RKE2 or its node to the guard, and remember a refusal."""
+        nodes = {node.name: node for node in self.guard.cluster.nodes}
+        effects: dict[Node, list[CommandEffect]] = {}
+        for request in requests:
+            if isinstance(request, HostCommand) and (node := nodes.get(request.host)):
+                # The suite's own scripts define functions that they do not call.
+                stdin = request.stdin if request.is_from_test else None
+                script = (stdin or b"").decode(errors="replace")
+                for effect in list_effects(request.command, [get_rke2_unit_name(node)], script):
+                    effects.setdefault(node, []).append(effect)
+        if not effects:
+            return
+        try:
+            with self._guard_lock:
+                self.guard.admit_commands(effects)
+        except DrillRefusedError as refusal:
+            self.refusal = self.refusal or refusal
+            raise
+
+    def _starts_running_server(self, request: Request) -> bool:
+        """Return whether the request changes nothing, like the undo of a refused stop."""
+        if not (isinstance(request, HostCommand) and only_starts_rke2(request.command)):
+            return False
+        running = filter(self.guard.is_running, self.guard.cluster.control_planes)
+        return any(node.name == request.host for node in running)
 
 
 def _describe_change(request: Request) -> str:

@@ -38,6 +38,7 @@ from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+from rke2_acceptance.session.changes.server_guard import ServerGuard
 from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.live import DrillProgress
@@ -118,6 +119,7 @@ class DrillManager:
     _flags: frozenset[str] = frozenset()
     _locks: DrillLocks | None = field(default=None, repr=False)
     _context: DrillContext | None = field(default=None, repr=False)
+    _server_guards: dict[str, ServerGuard] = field(default_factory=dict, repr=False)
 
     @property
     def locks(self) -> DrillLocks:
@@ -223,6 +225,11 @@ class DrillManager:
         except InconclusiveError as error:
             hint = "authorize the drill again, with a longer --window if necessary"
             raise DrillRefusedError(Finding(str(error), hint=hint)) from None
+
+    def get_server_guard(self, gate_id: str) -> ServerGuard:
+        """Return the guard of a user's drill, which all of its hosts and parameters share."""
+        guard = ServerGuard(self.run.cluster, self.run.client)
+        return self._server_guards.setdefault(gate_id.partition("[")[0], guard)
 
     def _require_no_open_roll(self) -> None:
         """Raise `NotRunError` if an upgrade or maintenance may be taking a node down too."""

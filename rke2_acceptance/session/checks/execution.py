@@ -9,19 +9,18 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, format_findings
-from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import CUSTOM_CHECK, IS_NESTED, get_gate
-from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from rke2_acceptance.session.own_gates.running import get_logged_key
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 
 _CHECKS_STARTED: pytest.StashKey[bool] = pytest.StashKey()
@@ -57,10 +56,6 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
         if run.drills.is_in_scope(check) and run.identity is None:
             run.identify_cluster()
         run.drills.require_authorized(check)
-        try:
-            run.drills.locks.lock()
-        except DrillRefusedError as refusal:
-            raise NotRunError(Verdict.BLOCKED, str(refusal)) from None
         attempt.drill_admitted = True
     run.client.pop_evidence()
 

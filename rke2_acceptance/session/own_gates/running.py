@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.milestones import LOCKING, RUNNING_TEST, SETTLED
 from rke2_acceptance.cluster.transport.errors import do_nothing
-from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.common.messages.text import join_lines
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.escaping import to_single_line
@@ -19,7 +21,8 @@ from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
-from rke2_acceptance.session.outcomes import SkippedError
+from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
+from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.own_gates import inspection
 
 if TYPE_CHECKING:
@@ -30,6 +33,8 @@ if TYPE_CHECKING:
 
 _UNWRITABLE_LOG_MESSAGE: Final = "the apply log cannot be written, so the drill was not started"
 _STARTED_DRILL: Final[pytest.StashKey[GateAttempt]] = pytest.StashKey()
+_EXIT_ERROR: Final[pytest.StashKey[Exception]] = pytest.StashKey()
+_MAX_WARNING_LENGTH: Final = 600
 
 
 def get_logged_key(item: pytest.Item) -> str:
@@ -73,12 +78,30 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         item.stash[_STARTED_DRILL] = attempt
 
 
+@pytest.hookimpl(wrapper=True, specname="pytest_runtest_setup")
+def pytest_runtest_setup_refusal(item: pytest.Item) -> Generator[None]:
+    """Give a drill the verdict BLOCKED if a command of one of its fixtures is refused."""
+    try:
+        yield
+    except DrillRefusedError as refusal:
+        if (run := get_run(item)) and run.current:
+            run.current.skip(Verdict.BLOCKED, str(refusal))
+        raise
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
-    """Keep a drill that has `drill_context` from passing without a fault, or with one left."""
-    yield
+    """Keep a drill from passing after a refusal, without a fault, or with one left."""
     run = get_run(item)
     activity = run.drill_activity if run else None
+    try:
+        yield
+    except Exception:
+        # A test that has caught the refusal usually fails next, because nothing has stopped.
+        if activity is None or activity.refusal is None or activity.may_have_left_changes:
+            raise
+    if activity and activity.refusal:
+        raise activity.refusal
     if activity is None or activity.context is None:
         return
     if activity.awaits_recovery:
@@ -93,10 +116,71 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         raise InconclusiveError(Finding(observed, hint=hint))
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
+    """Wait for the servers after a drill's fixtures have had their chance to start them."""
+    run = get_run(item)
+    activity = run.drill_activity if run else None
+    if run is None or activity is None:
+        return (yield)
+    activity.guard.protects_quorum = False
+    try:
+        yield
+    except DrillRefusedError as refusal:
+        raise InconclusiveError(str(refusal)) from None
+    finally:
+        run.client.on_send = do_nothing
+        # After a failed undo, `run_drill` has already waited in vain.
+        if not activity.awaits_recovery:
+            _wait_for_servers(item, run, activity)
+
+
+def _wait_for_servers(item: pytest.Item, run: Run, activity: DrillActivity) -> None:
+    """Fail the drill unless the servers return, and add the guard's warnings to its record."""
+    attempt = item.stash[_STARTED_DRILL]
+
+    def on_wait(condition: str, elapsed: float, limit: float) -> None:
+        if signal := run.drills.signal_handler.received_signal:
+            raise RunInterruptedError(f"interrupted by {signal} before the servers had returned")
+        run.live.show_wait(condition, elapsed, limit)
+
+    try:
+        activity.guard.wait_for_servers(on_wait)
+    except (CheckFailedError, InconclusiveError, RunInterruptedError) as error:
+        item.stash[_EXIT_ERROR] = error
+        # This is a result of the drill. As an error of its teardown, it could never be a FAIL.
+        earlier = attempt.errors.get("call")
+        attempt.not_run = None
+        attempt.record_error("call", error)
+        if earlier is not None:
+            attempt.errors["other"] = earlier if attempt.errors["call"] is error else error
+        attempt.results += run.client.pop_evidence()
+    run.client.pop_evidence()
+    run.live.clear()
+    if attempt.not_run is None:
+        for warning in dict.fromkeys(activity.guard.warnings):
+            attempt.facts.setdefault(WARNINGS, []).append(join_lines(warning, _MAX_WARNING_LENGTH))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> pytest.TestReport | None:
+    """Report servers that have not returned to pytest too, for JUnit, `-x` and `--lf`."""
+    if _EXIT_ERROR not in item.stash or call.excinfo is not None:
+        return None
+    report = pytest.TestReport.from_item_and_call(item, call)
+    report.outcome = "failed"
+    report.longrepr = sanitize_output(str(item.stash[_EXIT_ERROR]))
+    return report
+
+
 def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     """Take the lock, and raise the alarm in advance, so that it stands however the run ends."""
     log = partial(run.log_step, gate=attempt.gate.id)
     locks = run.drills.locks
+    guard = run.drills.get_server_guard(attempt.gate.id)
+    guard.measure_before_test()
     try:
         run.drills.require_test_may_start()
         log(LOCKING, state="sending", host=run.cluster.admin_host)
@@ -110,8 +194,9 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     locks.set_drill_latch(key, run.ledger.run)
     if not log(RUNNING_TEST, state="sending", host=_get_host(attempt)):
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)
+    run.client.clear_cache()
     run.client.pop_evidence()
-    run.drill_activity = DrillActivity(is_repeat)
+    run.drill_activity = DrillActivity(is_repeat, guard)
     run.client.on_send = run.drill_activity.record_requests
 
 
@@ -124,6 +209,9 @@ def finish_drill(item: pytest.Item, run: Run) -> None:
     run.drill_activity = None
     run.client.on_send = do_nothing
     gate = attempt.gate
+    if activity.refusal:
+        # The drill's other hosts, and later drills, may count on what was refused.
+        run.failed_drill = run.failed_drill or run.records[-1]
     # Later gates must not be judged by what was read before the drill.
     run.client.clear_cache()
     passed = {key for key, verdict in run.verdicts.items() if verdict is Verdict.PASS}
@@ -132,7 +220,7 @@ def finish_drill(item: pytest.Item, run: Run) -> None:
     is_fully_observed = has_context or _was_skipped(attempt)
     if attempt.key in passed and not activity.awaits_recovery:
         outcome = {"state": "done"}
-    elif is_fully_observed and not activity.may_have_left_changes:
+    elif is_fully_observed and not (activity.may_have_left_changes or _EXIT_ERROR in item.stash):
         outcome = {"state": "done", "why": "it did not pass, but none of its changes remain"}
     else:
         outcome = {"state": "failed"}

@@ -235,6 +235,7 @@ def _session(monkeypatch):
     monkeypatch.setattr(running, "uses_suite_fixture", lambda item, _name: item.has_context)
     monkeypatch.setattr(running.inspection, "require_body", Mock())
     monkeypatch.setattr(drills, "DRILL_HEALTH_CHECKS", PASSING_CHECKS)
+    monkeypatch.setattr(drills.ServerGuard, "measure_before_test", Mock())
     monkeypatch.setattr(drills, "DrillProgress", Mock())
     monkeypatch.setattr(unfinished_drills, "find_running_drills", lambda *_: [])
     monkeypatch.setattr(unfinished_drills, "may_be_running", lambda *_: False)

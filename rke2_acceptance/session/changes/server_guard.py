@@ -1,0 +1,238 @@
+"""Protects the servers during a user's drill, however its test sends its commands.
+
+Such a drill may be a repair, one half of a procedure, or a deliberate total outage. So it may begin
+on an unhealthy cluster, and it may leave a server stopped if it never tries to start it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Fix,
+    format_findings,
+    split_into_findings,
+)
+from rke2_acceptance.cluster.queries.host.machine import Machines
+from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.polling import Deadline, poll_until
+from rke2_acceptance.cluster.queries.results import Unknown, value_or_unknown
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.control_plane.servers import Servers
+from rke2_acceptance.components.etcd.majority import count_quorum
+from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.drills.disruptive_commands import CommandEffect
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.queries.polling import OnWait
+    from rke2_acceptance.cluster.transport.remote_client import RemoteClient
+    from rke2_acceptance.components.control_plane.servers import ServerState
+
+_LASTING_STOPS: Final = frozenset({CommandEffect.STOP, CommandEffect.KILLALL})
+_SHUTDOWNS: Final = frozenset({CommandEffect.REBOOT, CommandEffect.POWER_OFF})
+_STOPS: Final = _LASTING_STOPS | _SHUTDOWNS | {CommandEffect.RESTART}
+
+
+def _describe_missing_server(node: Node, regressions: Sequence[str]) -> Finding:
+    """Return the finding that a server was healthy before the drill, and is not healthy now."""
+    return Finding(
+        f"{node.name} did not return after the drill",
+        where=node.name,
+        details=[finding.observed for finding in split_into_findings(*regressions)],
+        hint=format_unit_hint(node.name, "rke2-server"),
+    )
+
+
+@dataclass
+class ServerGuard:
+    """Follows the servers through one drill, on all of its hosts.
+
+    Attributes:
+        warnings: The warnings about the current host's test.
+        protects_quorum: Whether a stop may still be refused. That ends with the test's first stop
+            or its teardown, because any later stop may be a part of the undo.
+    """
+
+    cluster: Cluster
+    client: RemoteClient
+    warnings: list[str] = field(default_factory=list)
+    protects_quorum: bool = True
+    _healthy: dict[Node, ServerState] = field(default_factory=dict)
+    _votes: dict[str, bool] = field(default_factory=dict)
+    _stopped: set[Node] = field(default_factory=set)
+    _old_boot_ids: dict[Node, str] = field(default_factory=dict)
+
+    def measure_before_test(self) -> None:
+        """Record which servers are healthy, and warn about the others."""
+        self.warnings = []
+        self.protects_quorum = True
+        self._old_boot_ids = {}
+        states = self._read_states()
+        self._votes = Servers(self.cluster, self.client).votes()
+        for node, state in states.items():
+            if state.is_healthy:
+                self._healthy[node] = state
+            # A server that an earlier host's test has taken down is still expected to return.
+            elif node not in self._healthy:
+                problem = "unhealthy" if state.is_reachable else "unreachable"
+                self.warnings.append(
+                    f"{node.name} was {problem} before the drill, so the suite did not wait for it"
+                )
+
+    def is_running(self, node: Node) -> bool:
+        """Return whether the node is a healthy server that this drill has not stopped."""
+        return node in self._healthy and node not in self._stopped
+
+    def admit_commands(self, effects: Mapping[Node, Sequence[CommandEffect]]) -> None:
+        """Record the effects of commands that are about to be sent together.
+
+        Raises:
+            DrillRefusedError: None of the commands may be sent.
+        """
+        for node, node_effects in effects.items():
+            self._check_obstacles(node, node_effects)
+        servers = [node for node in effects if node in self.cluster.control_planes]
+        if stopping := [node for node in servers if _STOPS.intersection(effects[node])]:
+            if self.protects_quorum:
+                self._require_quorum_survives(stopping)
+            self.protects_quorum = False
+        for node in servers:
+            for effect in effects[node]:
+                self._record_effect(node, effect)
+
+    def _check_obstacles(self, node: Node, effects: Sequence[CommandEffect]) -> None:
+        """Refuse an unsafe killall script."""
+        if CommandEffect.KILLALL not in effects:
+            return
+        self.client.clear_cache()
+        try:
+            if findings := DRILL_HEALTH_CHECKS.check_killall(self.cluster, self.client, node):
+                raise DrillRefusedError(format_findings(findings))
+        except InconclusiveError as error:
+            self.warnings.append(f"the killall script of {node.name} was not checked: {error}")
+
+    def _require_quorum_survives(self, stopping: Sequence[Node]) -> None:
+        """Refuse a stop that costs the quorum only because a member was already down."""
+        down = {name for name, is_up in self._votes.items() if not is_up}
+        down -= {node.name for node in self._stopped}
+        if not down:
+            return
+        # The test may have repaired that member in the meantime.
+        self.client.clear_cache()
+        votes = Servers(self.cluster, self.client).votes() or self._votes
+        voting = {name for name, is_up in votes.items() if is_up}
+        down &= votes.keys() - voting
+        targets = voting & {node.name for node in stopping if node in self._healthy}
+        remaining = len(voting - targets)
+        quorum = count_quorum(min_voters=len(votes))
+        if len(voting) >= quorum and remaining < quorum <= remaining + len(down):
+            down_names = ", ".join(sorted(down))
+            target_names = ", ".join(sorted(targets))
+            raise DrillRefusedError(
+                Finding(
+                    f"the command that stops {target_names} is refused, "
+                    f"because etcd is already down on {down_names}",
+                    details=[f"{remaining} of {len(votes)} members would remain"],
+                    expected=f"expected {quorum} members for a quorum",
+                    hint=Fix(f"repair {down_names}, and then authorize the drill again"),
+                )
+            )
+
+    def _record_effect(self, node: Node, effect: CommandEffect) -> None:
+        """Record whether the server is now meant to stay stopped, and whether it will reboot."""
+        if effect in _LASTING_STOPS:
+            self._stopped.add(node)
+        elif effect is not CommandEffect.DRAIN:
+            self._stopped.discard(node)
+        if effect in _SHUTDOWNS and not isinstance(boot_id := self._read_boot_id(node), Unknown):
+            self._old_boot_ids[node] = boot_id
+
+    def wait_for_servers(self, on_wait: OnWait) -> None:
+        """Wait for the servers that were healthy, and warn about those that stay stopped.
+
+        Raises:
+            CheckFailedError: A server has not returned in time.
+            InconclusiveError: No server can be reached.
+        """
+        limits = self.cluster.limits
+        shutdown_deadline = Deadline.after(limits.server_stop)
+        warnings: list[str] = []
+
+        def check_servers() -> str:
+            warnings.clear()
+            pending = self._list_pending_reboots()
+            if pending and not shutdown_deadline.expired:
+                return format_findings(pending)
+            # The reboot may have been conditional, cancelled, or scheduled for later.
+            warnings.extend(pending)
+            return self._check_servers(warnings)
+
+        try:
+            poll_until(
+                check_servers,
+                lambda problems: not problems,
+                within=limits.peer_rejoin + (limits.reboot if self._old_boot_ids else 0),
+                every=limits.vip_poll,
+                description="the servers are healthy again",
+                on_wait=on_wait,
+            )
+        finally:
+            self.warnings += warnings
+
+    def _list_pending_reboots(self) -> list[str]:
+        """Describe each server that still runs, because a command returns before its reboot."""
+        return [
+            f"{node.name} has not rebooted, although the drill sent a command that may reboot it"
+            for node, boot_id in self._old_boot_ids.items()
+            if self._read_boot_id(node) == boot_id
+        ]
+
+    def _check_servers(self, warnings: list[str]) -> str:
+        """Return what is wrong with the servers that must return, and add warnings about others."""
+        states = self._read_states()
+        has_lost_quorum = self._has_given_up_quorum(states)
+        findings: list[str] = []
+        for node, before in self._healthy.items():
+            if not (regressions := states[node].list_regressions(before)):
+                continue
+            if node in self._stopped:
+                start = Fix(f"on {node.name}: sudo systemctl start --no-block rke2-server")
+                command = adapt_advice(self.cluster, start)
+                warnings.append(f"the drill has left {node.name} stopped; start it {command}")
+            elif has_lost_quorum and states[node].is_reachable:
+                warnings.append(f"{node.name} has no quorum until the stopped servers are started")
+            else:
+                findings.append(_describe_missing_server(node, regressions))
+        if not findings:
+            return ""
+        if not any(state.is_reachable for state in states.values()):
+            raise InconclusiveError(format_findings(findings, "no server answers after the drill"))
+        return format_findings(findings)
+
+    def _has_given_up_quorum(self, states: Mapping[Node, ServerState]) -> bool:
+        """Return whether etcd has no quorum, and cannot have one without the stopped servers."""
+        members = self.cluster.etcd_nodes
+        if self._stopped.isdisjoint(members):
+            return False
+        # A member may outlive `systemctl stop`, so a stop alone does not prove the loss.
+        if any(state.has_etcd_leader for state in states.values()):
+            return False
+        quorum = count_quorum(min_voters=max(len(members), len(self._votes)))
+        return sum(map(self.is_running, members)) < quorum
+
+    def _read_states(self) -> dict[Node, ServerState]:
+        """Return the present state of each server."""
+        self.client.clear_cache()
+        return Servers(self.cluster, self.client).states()
+
+    def _read_boot_id(self, node: Node) -> str | Unknown:
+        """Return the server's present boot ID."""
+        return value_or_unknown(partial(Machines(self.cluster, self.client).boot_id.refresh, node))

@@ -1,0 +1,176 @@
+"""A user's drill may take servers down on purpose, but never by accident."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.components.control_plane.servers import ServerState
+from rke2_acceptance.drills.disruptive_commands import CommandEffect
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.session.changes import server_guard
+from selftests.drills.refusals.harness import runbook_cluster
+
+FIRST, SECOND, THIRD = runbook_cluster().control_planes
+
+
+class FakeServers:
+    """Three servers, of which those that run are healthy while they have a quorum."""
+
+    def __init__(self):
+        cluster = runbook_cluster()
+        limits = replace(cluster.limits, peer_rejoin=0.0, reboot=0.0, server_stop=0.0)
+        self.guard = server_guard.ServerGuard(replace(cluster, limits=limits), Mock())
+        self.down = set()
+        self.unreachable = set()
+        self.boot_id = "old"
+
+    def states(self):
+        return {node: self._get_state(node) for node in (FIRST, SECOND, THIRD)}
+
+    def votes(self):
+        return {node.name: self._is_voting(node) for node in (FIRST, SECOND, THIRD)}
+
+    def send(self, node, *effects):
+        self.guard.admit_commands({node: [CommandEffect[effect] for effect in effects]})
+
+    def _is_voting(self, node):
+        return node not in self.down and len(self.down) < 2
+
+    def _get_state(self, node):
+        if node in self.unreachable:
+            return ServerState(dict.fromkeys(["unit", "etcd"], Unknown("no response")))
+        unit = ("RKE2 is stopped",) if node in self.down else ()
+        return ServerState({"unit": unit, "etcd": () if self._is_voting(node) else ("no leader",)})
+
+
+@pytest.fixture
+def servers(monkeypatch):
+    servers = FakeServers()
+    monkeypatch.setattr(server_guard, "Servers", lambda *_: servers)
+    monkeypatch.setattr(servers.guard, "_read_boot_id", lambda _node: servers.boot_id)
+    monkeypatch.setattr(servers.guard, "_check_obstacles", Mock())
+    return servers
+
+
+@pytest.mark.parametrize("effect", ["STOP", "KILLALL", "RESTART", "REBOOT", "POWER_OFF"])
+def test_a_stop_is_refused_until_the_member_that_was_down_is_repaired(servers, effect):
+    servers.down = {THIRD}
+    servers.guard.measure_before_test()
+    with pytest.raises(DrillRefusedError, match="etcd is already down on rke-cp03"):
+        servers.send(FIRST, effect)
+    assert servers.guard.is_running(FIRST)
+    servers.down = set()
+    servers.send(FIRST, effect)
+
+
+@pytest.mark.parametrize(
+    ("down", "targets"),
+    [({THIRD}, [THIRD]), ({THIRD}, [THIRD, FIRST]), ({SECOND, THIRD}, [FIRST])],
+    ids=["a repair", "after the first stop", "no quorum to lose"],
+)
+def test_other_stops_on_a_degraded_cluster_only_warn(servers, down, targets):
+    servers.down = down
+    servers.guard.measure_before_test()
+    for node in targets:
+        servers.send(node, "RESTART")
+    servers.guard.wait_for_servers(Mock())
+    assert servers.guard.warnings[-1].startswith("rke-cp03 was unhealthy before the drill")
+
+
+def test_a_total_outage_goes_through_every_host_and_a_late_start_is_awaited(servers):
+    for node in (FIRST, SECOND, THIRD):
+        servers.guard.measure_before_test()
+        servers.send(node, "KILLALL")
+        servers.down.add(node)
+        servers.guard.wait_for_servers(Mock())
+        assert f"on {node.name}: sudo systemctl start" in str(servers.guard.warnings)
+    for node in (FIRST, SECOND, THIRD):
+        servers.send(node, "START")
+    servers.down = {FIRST}
+    with pytest.raises(CheckFailedError, match="rke-cp01 did not return"):
+        servers.guard.wait_for_servers(Mock())
+
+
+@pytest.mark.parametrize("effects", [[], ["RESTART"], ["STOP", "START"], ["KILLALL", "REBOOT"]])
+@pytest.mark.parametrize("state", ["down", "unreachable"])
+def test_a_server_that_is_not_meant_to_stay_stopped_must_return(servers, effects, state):
+    servers.guard.measure_before_test()
+    servers.send(FIRST, *effects)
+    getattr(servers, state).add(FIRST)
+    with pytest.raises(CheckFailedError, match="rke-cp01 did not return"):
+        servers.guard.wait_for_servers(Mock())
+
+
+def test_one_deliberate_stop_does_not_excuse_another_server(servers):
+    servers.guard.measure_before_test()
+    servers.send(FIRST, "STOP")
+    servers.down = {FIRST, SECOND}
+    with pytest.raises(CheckFailedError, match="rke-cp02 did not return"):
+        servers.guard.wait_for_servers(Mock())
+
+
+def test_the_result_is_inconclusive_if_no_server_answers(servers):
+    servers.guard.measure_before_test()
+    servers.unreachable = {FIRST, SECOND, THIRD}
+    with pytest.raises(InconclusiveError):
+        servers.guard.wait_for_servers(Mock())
+
+
+def test_a_server_that_is_about_to_reboot_has_not_returned_yet(servers):
+    guard = servers.guard
+    limits = replace(guard.cluster.limits, server_stop=600.0, reboot=600.0, vip_poll=0.001)
+    guard.cluster = replace(guard.cluster, limits=limits)
+    guard.measure_before_test()
+    servers.send(FIRST, "REBOOT")
+    guard.wait_for_servers(lambda *_: setattr(servers, "boot_id", "new"))
+    assert servers.boot_id == "new"
+    assert guard.warnings == []
+
+
+HARD_STOP = """
+phase("hard", "Servers are stopped hard")
+
+@pytest.mark.drill
+@gate("hard.1", on="server")
+def test_hard_stop(host):
+    with host.sudo():
+        try:
+            host.check_output("/usr/local/bin/rke2-killall.sh")
+        except Exception:
+            pass
+        host.check_output("systemctl start --no-block rke2-server")
+"""
+
+
+def run_hard_stop(repository, faults):
+    repository.write(HARD_STOP)
+    (repository.path / "faults.yaml").write_text(f"name: faults\nfaults: [{faults}]")
+    options = ["--authorize=Ana", "--scenario=faults.yaml", "--junitxml=junit.xml"]
+    return repository.run("--gate=hard.1", *options, status=1)
+
+
+@pytest.mark.thorough
+def test_a_drill_ends_at_the_first_server_that_does_not_return(repository):
+    faults = "server-start-fails: {node: server-1}, limit: {name: peer_rejoin, value: 0.1}"
+    assert "UNDO NOT CONFIRMED" in run_hard_stop(repository, faults)
+    assert list(repository.verdicts.values()) == ["FAIL", "BLOCKED", "BLOCKED"]
+    assert 'errors="1"' in (repository.path / "junit.xml").read_text()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("faults", "reason"),
+    [
+        ("etcd-member-down: {node: server-3}", "etcd is already down on server-3"),
+        ("old-killall: {node: server-1}, database-mounted: {node: server-1}", "delete RKE2's data"),
+    ],
+    ids=["quorum", "killall"],
+)
+def test_a_refusal_counts_although_it_is_caught_and_leaves_no_latch(repository, faults, reason):
+    output = run_hard_stop(repository, faults)
+    assert reason in output
+    assert "UNDO NOT CONFIRMED" not in output
+    assert list(repository.verdicts.values()) == ["BLOCKED"] * 3

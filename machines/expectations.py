@@ -21,7 +21,7 @@ from machines.expectation import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-AUTHORIZE_OPTION: Final = "--authorize=Machines Lab"
+AUTHORIZE_OPTION: Final = "--authorize=lead"
 
 _MACHINE_NAMES: Final = ", ".join(machine.name for machine in topology.MACHINES)
 PHASE_0_ATTEST_OPTIONS: Final = (
@@ -221,7 +221,7 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
             "released",
             (*SECRET_IN_ETCD_SELECTION, AUTHORIZE_OPTION, "--scope=F2.enc-ii"),
             {"F2.enc-ii": UNKNOWN},
-            expected_texts=("as Machines Lab authorized, and gone", "CLEANUP STOP is released"),
+            expected_texts=("as lead authorized, and gone", "CLEANUP STOP is released"),
         ),
         Expectation("at-rest", select_gates("0.8"), {"0.8": FAIL}, expected_texts=("PLAINTEXT",)),
     ),

@@ -18,6 +18,7 @@ import pytest
 
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.compat import importer
+from rke2_acceptance.session import installed_gates
 from rke2_acceptance.session.arguments import invocation, options
 from rke2_acceptance.session.health import hooks as health_hooks
 from rke2_acceptance.session.helper_modules import rewrite_assertions_in
@@ -48,6 +49,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     """Register the options."""
     options.register_options(parser)
     pluginmanager.register(health_hooks)
+    pluginmanager.register(installed_gates)
     # pytest would rewrite the assertions in every installed module, on every run if the
     # installation is read-only. That is unnecessary, because no verdict comes from an `assert` in
     # them.

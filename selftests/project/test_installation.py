@@ -16,8 +16,10 @@ import pytest
 
 from docs.scripts.transcripts import Settings
 from rke2_acceptance.common.workstation.examples import TEMPLATES, list_inventories, list_scenarios
+from rke2_acceptance.procedures.gates import Phase
+from selftests.passed import pass_all_before, pass_also
 from selftests.project.tree import ROOT
-from selftests.session.suite import environment, log_lines
+from selftests.session.suite import environment, log_lines, verdicts
 
 README = (ROOT / "README.md").read_text("utf-8")
 INSTALLATION_PART, RUNBOOK_PART = README.split("Or work in the clone itself:")
@@ -45,6 +47,11 @@ from helper import running
 def test_other_package(): assert fixtures.THEIRS
 @pytest.mark.nodes("control-plane")
 def test_a(host): running(host, "keepalived")
+"""
+OTHER_PROJECTS_TEST = """
+import pytest
+@pytest.mark.destructive
+def test_other(): assert True
 """
 
 
@@ -226,6 +233,25 @@ def follow_the_page_on_own_runbooks(shell):
     assert "done  phase servers, handover" in shell.run("rke2-acceptance status")
 
 
+def run_the_gates_with_plain_pytest(shell):
+    """The phases before C are made up, because the rehearsal already runs them."""
+    reports = pass_all_before(shell.directory / "reports", Phase.C)
+    pass_also(reports, "C.5", "C.6")
+    shell.run("export PYTEST_ADDOPTS=--lab")
+    shell.run("python -m pytest -m gate_c")
+    assert verdicts(reports)["C.1"] == "PASS"
+    shell.run("python -m pytest -m destructive --authorize=lead")
+    assert verdicts(reports)["F6-3"] == "PASS"
+    assert set(verdicts(reports).values()) == {"PASS", "ATTESTED"}
+
+    lines = log_lines(reports)
+    shell.run("export PYTEST_ADDOPTS=")
+    shell.run(f"export RKE2_INVENTORY={max(reports.glob('.lab/runs/*/inventory.yaml'))}")
+    (shell.directory / "test_other.py").write_text(OTHER_PROJECTS_TEST)
+    assert "= 1 passed in " in shell.run("python -m pytest -m destructive")
+    assert log_lines(reports) == lines
+
+
 def run_custom_checks(shell):
     files = {
         "test_own.py": CUSTOM_CHECKS,
@@ -270,6 +296,8 @@ def test_the_installed_package_does_what_the_readme_says(tmp_path, subtests):
         follow_the_readme(Shell(tmp_path / "readme", tmp_path / "bin"))
     with subtests.test("custom checks"):
         run_custom_checks(Shell(tmp_path / "custom", venv / "bin"))
+    with subtests.test("plain pytest"):
+        run_the_gates_with_plain_pytest(Shell(tmp_path / "plain", venv / "bin"))
     with subtests.test("own runbook"):
         follow_the_page_on_own_runbooks(Shell(tmp_path / "own", venv / "bin"))
 

@@ -15,6 +15,7 @@ import pytest
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
 from rke2_acceptance.procedures.gates import is_built_in, list_steps
 from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.installed_gates import list_selected_markers
 from rke2_acceptance.session.marks import GATE_TESTS, get_gate
 from rke2_acceptance.session.state import ADDED_DIRECTORIES
 
@@ -173,6 +174,5 @@ def pytest_collection_modifyitems(
 
 def _list_selected_suite_markers(config: pytest.Config) -> list[str]:
     """Return the markers of phases and of health that `-m` selects, leaving out negated ones."""
-    selected = re.sub(r"\bnot\s*(\(.*?\)|\s\w+)", "", config.option.markexpr)
     names = {"health", *(phase.marker for phase in list_steps())}
-    return [name for name in re.findall(r"\w+", selected) if name in names]
+    return [name for name in list_selected_markers(config) if name in names]

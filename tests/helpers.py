@@ -53,6 +53,7 @@ from rke2_acceptance.components.workers.agents import (
     check_worker_joins_through_vip,
     format_taint,
 )
+from rke2_acceptance.records.applylog.health.results import LEFT_OUT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -61,6 +62,7 @@ if TYPE_CHECKING:
     from testinfra.modules.service import Service
 
     from rke2_acceptance.api import Ceph, Cluster, Node, Wait
+    from rke2_acceptance.cluster.inventory.parts import Part
     from rke2_acceptance.cluster.queries.host.units import Unit
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.cluster.queries.query import BoundQueryMethod
@@ -200,6 +202,22 @@ def assert_bastion_set_up(setup: BastionState, cluster: Cluster) -> None:
 def summarize_bastion(setup: BastionState) -> dict[str, Any]:
     """Return the bastion's `checkout` and the `versions` of its tools, for the apply log."""
     return bastion.summarize_bastion_setup(setup)
+
+
+def record_left_out(record: Record, cluster: Cluster, portions: Mapping[str, Part]) -> None:
+    """Record those portions of a gate that are not checked because the cluster lacks their part."""
+    reasons = {
+        portion: f"this cluster has no {part.description}"
+        for portion, part in portions.items()
+        if not cluster.has(part)
+    }
+    if reasons:
+        record(LEFT_OUT, reasons)
+
+
+def record_unneeded_tools(record: Record, cluster: Cluster) -> None:
+    """Record the bastion's tools that are not checked because no phase uses them."""
+    record_left_out(record, cluster, bastion.find_unneeded_tools(cluster))
 
 
 def get_hosts_json_path(cluster: Cluster) -> str:

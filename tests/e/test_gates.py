@@ -17,6 +17,7 @@ from rke2_acceptance.api import (
     require_no_findings,
     soft_assertions,
 )
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.polling import cilium_start_policy
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
@@ -52,7 +53,9 @@ from ..helpers import (
     describe_ready_pods,
     get_hosts_json_path,
     join_words,
+    record_left_out,
     record_pod_nodes,
+    record_unneeded_tools,
     summarize_bastion,
 )
 from ..sentences import describe_cilium_status
@@ -90,6 +93,7 @@ def test_the_bastion_is_provisioned(
 
     STOP: any of it missing; a kubeconfig taken before the restore is stale.
     """
+    record_unneeded_tools(record, cluster)
     setup = provisioning.setup()
     facts = summarize_bastion(setup)
     path = get_hosts_json_path(cluster)
@@ -136,6 +140,7 @@ def test_nothing_but_kube_proxy_came_before_cilium(
 
     STOP: any fail-closed probe rc != 0; absence is proven only by rc 0 with empty stdout.
     """
+    record_left_out(record, cluster, {"kube-proxy": Part.KUBE_PROXY})
     poll_daemonsets, poll_pods = daemonsets.all_daemonsets.polling(), pods.via_api.polling()
 
     def check() -> Findings:
@@ -174,6 +179,7 @@ def test_cilium_status_is_good(
 
     STOP: any fail-closed probe rc != 0.
     """
+    record_left_out(record, cluster, {"Hubble": Part.HUBBLE})
     poll_status, poll_nodes = cilium_status.report.polling(), nodes.via_api.polling()
     poll_pods = pods.via_api.polling()
 
@@ -271,17 +277,19 @@ def test_the_node_lan_lets_cilium_through(
 
     STOP: cilium-ds pod not Running+Ready on each of the 3 CPs.
     """
+    record_left_out(record, cluster, {"Hubble": Part.HUBBLE})
     lan = wait_for_agent_probes(
         cilium_lan.connectivity.polling(), wait, cilium_start_policy(cluster.limits)
     )
     record("node LAN", summarize_lan_connectivity(lan))
     require_no_findings(check_lan_allows_cilium(lan, cluster))
-    record(
-        "observed",
-        f"TCP 4244 was tested on {format_count(len(lan.ports), 'path')} between "
-        f"{join_words(lan.agents)}, and none is blocked. The agents reach each other through "
-        "the tunnel.",
-    )
+    observed = "The agents reach each other through the tunnel."
+    if lan.ports:
+        observed = (
+            f"TCP 4244 was tested on {format_count(len(lan.ports), 'path')} between "
+            f"{join_words(lan.agents)}, and none is blocked. {observed}"
+        )
+    record("observed", observed)
 
 
 @gate("E.6")
@@ -323,6 +331,7 @@ def test_cilium_is_installed_as_designed(
 
     STOP: any fail-closed probe rc != 0.
     """
+    record_left_out(record, cluster, {"Hubble": Part.HUBBLE, "kube-proxy": Part.KUBE_PROXY})
     installation = cilium_release.installation()
     summary = summarize_cilium_installation(installation)
     record("installed", summary)

@@ -6,8 +6,10 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import permutations
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -91,8 +93,9 @@ class CiliumLan(Observer):
         return LanConnectivity(ports, {name: health for name, (_, health) in results.items()})
 
     def _probe_hubble_ports(self, source: Node, nodes: Iterable[Node]) -> Query[HubblePortResults]:
-        """Connect from `source` to the Hubble port of all other nodes in parallel."""
-        if not (targets := {str(node.address): node.name for node in nodes if node is not source}):
+        """Connect from `source` to the Hubble port of all other nodes, if there is Hubble."""
+        targets = {str(node.address): node.name for node in nodes if node is not source}
+        if not targets or not self.cluster.has(Part.HUBBLE):
             return {}
         timeout = self.cluster.limits.connect
         probe = self.observer_for(Ports).probe
@@ -129,7 +132,7 @@ class LanConnectivity:
 
         The probe is None if the agent does not know the target.
         """
-        for source, target in self.ports:
+        for source, target in permutations(self.agents, 2):
             if not isinstance(health := self.agents[source], Unknown):
                 yield source, target, health.nodes.get(target)
 

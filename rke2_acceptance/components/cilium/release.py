@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries import commands
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
@@ -77,6 +78,11 @@ _EXPECTED_CONFIG: Final = {
     "kube-proxy-replacement": "false",
     "enable-hubble": "true",
 }
+_PARTS_BY_CONFIG_KEY: Final = {
+    "kube-proxy-replacement": Part.KUBE_PROXY,
+    "enable-hubble": Part.HUBBLE,
+}
+"""The settings that are checked only if the cluster has a certain part."""
 _COMPARE_VALUES_HINT: Final = "compare kubernetes/cilium/values.yaml with what was installed"
 
 
@@ -122,6 +128,8 @@ def check_network_before_cilium(
     if cilium_objects and _has_passed(verdicts, PRE_INSTALL_GATE):
         return ()
     if not cilium_objects or _has_passed(verdicts, LAST_GATE_BEFORE_CILIUM):
+        if not cluster.has(Part.KUBE_PROXY):
+            return ()
         return check_one_ready_pod_per_node(pods, KUBE_PROXY, cluster.control_planes)
     try:
         require_attestation()
@@ -238,8 +246,8 @@ def parse_cilium_config(text: str) -> dict[str, str]:
 def check_cilium_installation(installation: CiliumInstallation, cluster: Cluster) -> Findings:
     """Return a finding for each way in which Cilium's release or configuration is wrong.
 
-    There must be one deployed release of the pinned chart. It must use VXLAN, keep kube-proxy,
-    enable Hubble and use the inventory's pod network.
+    There must be one deployed release of the pinned chart. It must use VXLAN and the inventory's
+    pod network. If the cluster has those parts, it must keep kube-proxy and enable Hubble.
     """
     unknown = list_unknown_reasons(installation.releases, installation.config)
     if RELEASE_NAME not in cluster.versions:
@@ -328,6 +336,8 @@ def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterato
         for key, expected in (
             _EXPECTED_CONFIG | {_POD_POOL_KEY: str(cluster.network.pods)}
         ).items():
+            if key in _PARTS_BY_CONFIG_KEY and not cluster.has(_PARTS_BY_CONFIG_KEY[key]):
+                continue
             value = installation.config.get(key, "")
             # The pool key is a space-separated list, which must have exactly one entry.
             if (value.strip() if key == _POD_POOL_KEY else value) != expected:

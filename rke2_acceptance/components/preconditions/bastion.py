@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries import commands
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
@@ -94,25 +95,37 @@ class ToolVersion:
 
 def _query_bastion_tool_versions(cluster: Cluster) -> tuple[Query[ToolVersion], ...]:
     """Return a version query for each tool that phases E to G need (runbook 0 item 9)."""
-    query_version, tool_path = (
-        partial(query_tool_version, cluster, cluster.admin_host),
-        partial(commands.get_tool_path, cluster),
-    )
+    tool_path = partial(commands.get_tool_path, cluster)
     default_playbook = "~/wetopi-infrastructure/.venv/bin/ansible-playbook"
-    return (
-        query_version(
-            "ansible-core",
-            f"{cluster.operations.get('ansible_playbook', default_playbook)} --version",
-        ),
-        query_version("helm", f"{tool_path('helm')} version --short"),
-        query_version("kubectl", f"{tool_path('kubectl')} version --client"),
+    playbook = cluster.operations.get("ansible_playbook", default_playbook)
+    version_commands = {
+        "ansible-core": f"{playbook} --version",
+        "helm": f"{tool_path('helm')} version --short",
+        "kubectl": f"{tool_path('kubectl')} version --client",
         # cilium looks up the latest release on the Internet before it exits, with no timeout.
-        query_version(
-            "cilium-cli",
-            f"timeout {cluster.limits.connect:g} {tool_path('cilium')} version --client",
-        ),
-        query_version("hubble-cli", f"{tool_path('hubble')} version"),
+        "cilium-cli": f"timeout {cluster.limits.connect:g} {tool_path('cilium')} version --client",
+        "hubble-cli": f"{tool_path('hubble')} version",
+    }
+    unneeded = find_unneeded_tools(cluster)
+    return tuple(
+        query_tool_version(cluster, cluster.admin_host, name, command)
+        for name, command in version_commands.items()
+        if name not in unneeded
     )
+
+
+def find_unneeded_tools(cluster: Cluster) -> dict[str, Part]:
+    """Return the tools that no phase uses on this cluster, each with the part that it lacks."""
+    # Hubble's CLI reaches the relay through a port forward of Cilium's CLI.
+    uses = [
+        ("cilium-cli", Part.CILIUM_CLI),
+        ("hubble-cli", Part.CILIUM_CLI),
+        ("hubble-cli", Part.HUBBLE),
+    ]
+    # Ceph's driver is a chart too.
+    if not cluster.has(Part.CEPH):
+        uses.append(("helm", Part.CILIUM))
+    return {tool: part for tool, part in uses if not cluster.has(part)}
 
 
 def query_tool_version(cluster: Cluster, host: str, name: str, command: str) -> Query[ToolVersion]:

@@ -1,17 +1,30 @@
 """Tests that the gates of phase E pass on a healthy cluster and handle any response."""
 
 import json
+from dataclasses import replace
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.requests import KubeExec, KubeGet
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.procedures.runbook.tables import phase_e
 from selftests.components.fuzzing import replace_random_json_value
 from selftests.components.gate_runner import list_declared_queries, record_queries_used, run_gate
-from selftests.components.installed import LIST, OPS, STATUS, build_cilium_world, release, status
+from selftests.components.installed import (
+    CILIUM,
+    HELM,
+    HUBBLE,
+    LIST,
+    OPS,
+    STATUS,
+    build_cilium_world,
+    release,
+    status,
+)
 from selftests.components.world import AT, Reply
 
 BEFORE = {"F6-2R": Verdict.PASS}
@@ -90,3 +103,58 @@ def test_gate_gives_a_verdict_for_any_response(gate, data):
     assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
     assert outcome.text.isprintable()
     json.dumps(outcome.facts)
+
+
+def build_world_without(*parts):
+    world = build_cilium_world()
+    world.cluster = replace(world.cluster, parts=world.cluster.parts - set(parts))
+    return world
+
+
+@pytest.mark.parametrize("gate_id", ["E.2", "E.5", "E.7"])
+def test_without_hubble_only_its_portion_of_a_gate_is_left_out(gate_id):
+    world = build_world_without(Part.HUBBLE)
+    world.config["enable-hubble"] = "false"
+    report = status()
+    report["errors"]["hubble-relay"]["hubble-relay"] = {"Disabled": True}
+    world.say(OPS, STATUS, Reply(json.dumps(report)))
+    assert gate_id not in build_graph(world.cluster).left_out
+    outcome = run_gate(world, gate_id).expect("PASS")
+    assert outcome.facts["left_out"] == {"Hubble": "this cluster has no Hubble"}
+    assert "4244" not in str(world.sent)
+
+
+def test_without_hubble_a_wrong_chart_and_a_blocked_tunnel_still_fail():
+    world = build_world_without(Part.HUBBLE)
+    world.say(OPS, LIST, Reply(json.dumps([release(chart="cilium-1.19.0")])))
+    assert "cilium-1.19.0" in run_gate(world, "E.7").expect("FAIL").text
+    probe = world.views["cilium-0"]["nodes"][1]["health-endpoint"]["primary-address"]
+    probe["http"] = probe["http"] | {"status": "Connection timed out"}
+    assert "the tunnel does not reach" in run_gate(world, "E.5").expect("FAIL").text
+
+
+@pytest.mark.parametrize(
+    ("command", "missing_parts", "verdict"),
+    [
+        (HUBBLE, [Part.HUBBLE], "PASS"),
+        (CILIUM, [Part.HUBBLE], "FAIL"),
+        (CILIUM, [Part.CILIUM_CLI], "PASS"),
+        (HELM, [Part.CILIUM], "FAIL"),
+        (HELM, [Part.CILIUM, Part.CEPH], "PASS"),
+    ],
+)
+def test_the_bastion_needs_only_the_tools_for_its_parts(command, missing_parts, verdict):
+    world = build_world_without(*missing_parts)
+    world.say(OPS, command, Reply(stderr="sh: tool: not found\n", rc=127))
+    assert run_gate(world, "E.0").verdict == verdict
+
+
+@pytest.mark.parametrize("gate_id", ["E.1", "E.7"])
+def test_kube_proxy_is_required_unless_the_inventory_disables_it(gate_id):
+    world = build_cilium_world()
+    world.config["kube-proxy-replacement"] = "true"
+    world.pods[:] = [pod for pod in world.pods if "kube-proxy" not in pod["metadata"]["name"]]
+    run_gate(world, gate_id, standing=BEFORE).expect("FAIL")
+    world.cluster = replace(world.cluster, disabled=frozenset({Part.KUBE_PROXY}))
+    outcome = run_gate(world, gate_id, standing=BEFORE).expect("PASS")
+    assert list(outcome.facts["left_out"]) == ["kube-proxy"]

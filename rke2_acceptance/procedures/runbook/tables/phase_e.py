@@ -58,7 +58,7 @@ GATES: tuple[Gate, ...] = (
             "coloured and lacks the KVStore, Conntrack and ControllerStatus lines that the "
             "runbook looks for"
         ),
-        requires=frozenset({Part.CILIUM, Part.CILIUM_CLI, Part.HUBBLE}),
+        requires=frozenset({Part.CILIUM, Part.CILIUM_CLI}),
     ),
     Gate(
         id="E.3",
@@ -87,7 +87,7 @@ GATES: tuple[Gate, ...] = (
     ),
     Gate(
         id="E.5",
-        short_title="the node LAN lets Hubble and VXLAN through",
+        short_title="the node LAN lets Cilium's traffic through",
         phase=Phase.E,
         title=(
             "the node LAN allows Cilium's traffic between all nodes: TCP 4244 and the VXLAN tunnel"
@@ -100,7 +100,7 @@ GATES: tuple[Gate, ...] = (
             "UDP 8472 never replies to a probe, so the gate relies on the agents' health probes "
             "of each other's endpoints through the tunnel"
         ),
-        requires=frozenset({Part.CILIUM, Part.HUBBLE}),
+        requires=frozenset({Part.CILIUM}),
     ),
     Gate(
         id="E.6",
@@ -128,6 +128,6 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_E,
         queries=("cilium_release.installation", "rollouts.cilium"),
         depends_on=_BASTION_GATES,
-        requires=frozenset({Part.CILIUM, Part.HUBBLE}),
+        requires=frozenset({Part.CILIUM}),
     ),
 )

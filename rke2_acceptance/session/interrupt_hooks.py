@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.cluster.queries.requests import HttpResponse
+from rke2_acceptance.cluster.queries.requests import HttpResponse, WithheldOutput
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.session.marks import get_gate_or_check, is_plain_drill
@@ -18,6 +18,7 @@ from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from rke2_acceptance.cluster.queries.requests import Result
     from rke2_acceptance.session.run import Run
 
 
@@ -38,6 +39,9 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None]:
     except RunInterruptedError as error:
         item.session.shouldstop = str(error)
         raise
+    except Exception:
+        _keep_evidence(item, has_passed=False)
+        raise
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -53,9 +57,11 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         run.drills.format_signal_response
     )
     run.client.quiet = is_drill
+    has_passed = False
     try:
         with deferred_signals if is_drill else nullcontext():
             result = yield
+        has_passed = True
     except KeyboardInterrupt as signal:
         raise _handle_interrupt(item, signal) from None
     except DrillRefusedError as refusal:
@@ -66,14 +72,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         raise
     finally:
         run.client.quiet = False
-        # Health checks would store large object lists on every run. Their findings are enough.
-        is_health_check = item.get_closest_marker("health_check")
-        run.current.results += [
-            replace(evidence, body=b"")
-            if is_health_check and isinstance(evidence, HttpResponse) and evidence.status == 200
-            else evidence
-            for evidence in run.client.pop_evidence()
-        ]
+        _keep_evidence(item, has_passed=has_passed)
         if signal_name := item.config.stash[SIGNAL_HANDLER].received_signal:
             item.session.shouldstop = f"interrupted by {signal_name}"
     run.current.call_completed = True
@@ -89,9 +88,47 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     try:
         with signal_handler.defer_signals("undo in progress, stopping after it"):
             return (yield)
+    except Exception:
+        _keep_evidence(item, has_passed=False)
+        raise
     finally:
         if signal_handler.received_signal:
             item.session.shouldstop = f"interrupted by {signal_handler.received_signal}"
+
+
+def _keep_evidence(item: pytest.Item, *, has_passed: bool) -> None:
+    """Add the results that a test or its fixtures have used to the current attempt."""
+    run = get_run(item)
+    if run is None or run.current is None:
+        return
+    from rke2_acceptance.records.applylog.health.results import UNPARSED
+
+    results = run.client.pop_evidence()
+    has_parse_error = run.current.facts.pop(UNPARSED, False)
+    # If the error came after the parsers had finished, any of the responses may have caused it.
+    needs_every_body = has_parse_error and not any(map(_is_unparsed, results))
+    if item.get_closest_marker("health_check") and not needs_every_body:
+        # Health checks would store large object lists on every run. Their findings are enough.
+        needs_unparsed = has_parse_error or not has_passed
+        results = [
+            result if needs_unparsed and _is_unparsed(result) else _drop_body(result)
+            for result in results
+        ]
+    run.current.results += results
+
+
+def _is_unparsed(result: Result) -> bool:
+    """Return whether the result is a response of the API that a parser has rejected."""
+    return isinstance(result, HttpResponse) and bool(result.parse_errors)
+
+
+def _drop_body(result: Result) -> Result:
+    """Replace the body of a successful response with its size."""
+    if not isinstance(result, HttpResponse) or result.status != 200:
+        return result
+    if not result.body or isinstance(result.body, WithheldOutput):
+        return result
+    return replace(result, body=f"[not kept: {len(result.body):,} bytes]".encode())
 
 
 def _find_stop_error(error: BaseException | None) -> StopRequestedError | None:

@@ -10,7 +10,7 @@ import inspect
 import re
 import shlex
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, Self, TypeAlias
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -249,7 +249,11 @@ class CommandResult:
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """An HTTP response with any status code."""
+    """An HTTP response with any status code.
+
+    Attributes:
+        parse_errors: The types of the errors that parsers have raised for the body so far.
+    """
 
     request: ApiGet | KubeRequest
     status: int
@@ -257,6 +261,21 @@ class HttpResponse:
     at: datetime
     seconds: float
     headers: Headers = field(default=(), repr=False, compare=False)
+    parse_errors: set[type[Exception]] = field(
+        default_factory=set, init=False, repr=False, compare=False
+    )
+
+
+class WithheldOutput(bytes):
+    """A placeholder for output that the evidence does not keep, with that output's size."""
+
+    size: int
+
+    def __new__(cls, text: bytes, size: int = 0) -> Self:
+        """Create the placeholder; `size` has a default because `copy` passes only the text."""
+        placeholder = super().__new__(cls, text)
+        placeholder.size = size
+        return placeholder
 
 
 @dataclass(frozen=True, slots=True)

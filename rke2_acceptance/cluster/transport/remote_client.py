@@ -20,11 +20,13 @@ from rke2_acceptance.cluster.queries.requests import (
     CommandResult,
     ConnectionRejected,
     HostCommand,
+    HttpResponse,
     NoResponse,
     Request,
     Result,
     TcpConnected,
     TcpProbe,
+    WithheldOutput,
     is_short_lived,
 )
 from rke2_acceptance.cluster.queries.secrets import without_traceback
@@ -40,7 +42,11 @@ from rke2_acceptance.cluster.transport.errors import (
     do_nothing,
 )
 from rke2_acceptance.cluster.transport.kube.api_transport import KubeTransport
-from rke2_acceptance.cluster.transport.secret_commands import discard_output, withhold_secret_output
+from rke2_acceptance.cluster.transport.secret_commands import (
+    discard_output,
+    withhold_secret_body,
+    withhold_secret_output,
+)
 from rke2_acceptance.cluster.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.cluster.transport.ssh.sudo import uses_sudo
 from rke2_acceptance.cluster.transport.streaming import stream_command, wait_for_queue_item
@@ -342,8 +348,9 @@ class RemoteClient:
                 request, build_error_finding(error, request.host), *stopwatch.read()
             )
         else:
-            placeholder = f"({len(result.stdout) + result.cut} bytes, which are not recorded)"
-            result = replace(result, stdout=placeholder.encode(), cut=0)
+            size = len(result.stdout) + result.cut
+            placeholder = f"({size} bytes, which are not recorded)"
+            result = replace(result, stdout=WithheldOutput(placeholder.encode(), size), cut=0)
         self._evidence[result.request, result.at] = result
         return result
 
@@ -357,6 +364,8 @@ class RemoteClient:
             return
         if isinstance(result, CommandResult):
             result = withhold_secret_output(result)
+        elif isinstance(result, HttpResponse):
+            result = withhold_secret_body(result)
         self._evidence[key] = result
 
     def drop_repeated_evidence(self) -> None:

@@ -6,7 +6,13 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from rke2_acceptance.cluster.queries.requests import CommandResult
+from rke2_acceptance.cluster.queries.requests import (
+    CommandResult,
+    HttpResponse,
+    KubeChange,
+    KubeGet,
+    WithheldOutput,
+)
 from rke2_acceptance.cluster.queries.secrets import (
     is_secret_name,
     is_secret_variable,
@@ -57,8 +63,20 @@ def withhold_secret_output(result: CommandResult) -> CommandResult:
         register_reply(result.stderr.decode(errors="replace"), is_secret=False)
     if not is_secret:
         return result
-    placeholder = f"({len(result.stdout)} bytes of secret output, kept in memory only)"
-    return replace(result, stdout=placeholder.encode())
+    return replace(result, stdout=_build_placeholder(result.stdout))
+
+
+def withhold_secret_body(response: HttpResponse) -> HttpResponse:
+    """Return the response as it may be stored."""
+    if isinstance(response.request, KubeGet | KubeChange) and response.request.secret:
+        return replace(response, body=_build_placeholder(response.body))
+    return response
+
+
+def _build_placeholder(output: bytes) -> WithheldOutput:
+    """Return what is stored in place of secret output."""
+    text = f"({len(output)} bytes of secret output, kept in memory only)"
+    return WithheldOutput(text.encode(), len(output))
 
 
 def may_print_secret(command: str) -> bool:

@@ -34,7 +34,12 @@ from rke2_acceptance.records.applylog.health.history import (
     Counter,
     find_previous_reading,
 )
-from rke2_acceptance.records.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
+from rke2_acceptance.records.applylog.health.results import (
+    LEFT_OUT,
+    RESULTS,
+    UNPARSED,
+    serialize_finding,
+)
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -254,6 +259,7 @@ class HealthContext(Context):
         try:
             yield from Context.isolate(self, subject, findings, symptom_of=symptom_of)
         except _PARSE_ERRORS as error:
+            self.facts[UNPARSED] = True
             yield Finding(
                 "the response could not be parsed; the report has it as evidence",
                 code=f"{self.check}.unknown",

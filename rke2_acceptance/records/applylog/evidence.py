@@ -21,6 +21,7 @@ from rke2_acceptance.cluster.queries.requests import (
     KubeGet,
     TcpConnected,
     TcpProbe,
+    WithheldOutput,
     format_kube_request,
 )
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
@@ -136,7 +137,8 @@ class _EvidenceBuilder:
         If it is too long, truncate it and add to `truncations`.
         """
         if isinstance(request, HostCommand | KubeGet | KubeChange) and request.secret:
-            return f"[not kept: key material, {len(raw):,} bytes]" if raw else ""
+            size = raw.size if isinstance(raw, WithheldOutput) else len(raw)
+            return f"[not kept: key material, {size:,} bytes]" if size else ""
         max_bytes = max(_MIN_STREAM_BYTES, min(self._max_stream_bytes, self._remaining_bytes))
         text, complete = self._redact(
             raw,

@@ -94,7 +94,10 @@ def parse_response(result: Result, parse: Callable[[str], T]) -> T:
         raise InconclusiveError(_describe_failure(result))
     try:
         return parse(result.body.decode())
-    except (ParseError, UnicodeDecodeError) as error:
+    except Exception as error:
+        result.parse_errors.add(type(error))
+        if not isinstance(error, ParseError | UnicodeDecodeError):
+            raise
         observed = "the API response could not be parsed"
         details = [
             format_kube_request(result.request),

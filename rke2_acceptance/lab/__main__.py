@@ -62,7 +62,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # asyncio warns about each reply to a client that has exited, which is how runs normally end.
     logging.getLogger("asyncio").addFilter(lambda record: record.msg != _CLOSED_SOCKET_WARNING)
     if options.command == "describe":
-        _send_to_parent(inventory=str(lab.write_inventory_only().resolve()))
+        inventory = lab.write_inventory_only()
+        _send_to_parent(inventory=str(inventory.resolve()), notes=lab.list_notes(inventory))
     elif options.command == "serve":
         asyncio.run(_serve_as_child_process(lab))
     else:
@@ -103,7 +104,9 @@ async def _serve_as_child_process(lab: Lab) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     control_task = asyncio.create_task(_handle_control_messages(lab))
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, control_task.cancel)
-    _send_to_parent(inventory=str(inventory.resolve()), port=lab.port)
+    _send_to_parent(
+        inventory=str(inventory.resolve()), port=lab.port, notes=lab.list_notes(inventory)
+    )
     await asyncio.wait({control_task})
     await lab.stop()
     for warning in lab.list_warnings():
@@ -185,6 +188,8 @@ async def _run_in_foreground(lab: Lab, *, control: bool) -> None:
     state = f"applied up to phase {lab.world.phase.value}"
     state = state if lab.layout.has(Part.RUNBOOK_SITE) else "running"
     print(f"lab: {len(lab.layout.nodes)} nodes, {state}")
+    for note in lab.list_notes(inventory):
+        print(note)
     for scenario in lab.settings.scenarios:
         print(f"scenario: {scenario.name} (faults: {', '.join(scenario.fault_names) or 'none'})")
     ssh_config = (lab.run_directory / SSH_CONFIG_FILE).resolve()

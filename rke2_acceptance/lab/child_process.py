@@ -58,7 +58,7 @@ class LabProcess:
             process = _spawn_lab(["serve", "--control", *arguments], stderr_file)
             try:
                 return cls(
-                    process, Path(_read_message(process, _START_TIMEOUT_SECONDS)["inventory"])
+                    process, _handle_first_message(_read_message(process, _START_TIMEOUT_SECONDS))
                 )
             except LabProcessError as error:
                 _stop_process(process)
@@ -72,7 +72,7 @@ class LabProcess:
             output, _ = process.communicate()
             if process.returncode != 0:
                 raise LabProcessError(_read_error(stderr_file) or "the process exited")
-        return Path(json.loads(output)["inventory"])
+        return _handle_first_message(json.loads(output))
 
     def apply_phase(self, phase: str) -> None:
         """Tell the lab to advance the cluster to a phase, and wait until it has."""
@@ -109,6 +109,12 @@ class LabProcess:
         *complete_lines, _ = _stop_process(self.process).split(b"\n")
         messages = map(json.loads, complete_lines)
         return [message["warning"] for message in messages if "warning" in message]
+
+
+def _handle_first_message(message: dict[str, Any]) -> Path:
+    """Print the notes of a lab that has just written its inventory, and return that file's path."""
+    sys.stderr.writelines(f"{note}\n" for note in message.get("notes", ()))
+    return Path(message["inventory"])
 
 
 def _spawn_lab(arguments: Sequence[str], stderr_file: IO[bytes]) -> subprocess.Popen[bytes]:

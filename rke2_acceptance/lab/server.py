@@ -6,6 +6,7 @@ import os
 import re
 import secrets
 import shutil
+import textwrap
 import threading
 from contextlib import suppress
 from dataclasses import dataclass
@@ -29,6 +30,7 @@ from rke2_acceptance.lab.model.layout import Layout, build_layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import SSH_PORT, World
+from rke2_acceptance.lab.replaced_settings import describe_replaced_settings
 from rke2_acceptance.lab.scenario import Scenario
 from rke2_acceptance.lab.ssh.client_files import KUBECONFIG_FILE
 from rke2_acceptance.lab.ssh.servers import SshServers
@@ -65,6 +67,11 @@ class Lab:
         self.state_directory = settings.reports / f".{self.layout.name}"
         self.state_directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.state_directory.chmod(0o700)
+        # The directory has private keys, and the reports may be handed over through Git.
+        with suppress(FileExistsError):
+            ignore_file = self.state_directory / ".gitignore"
+            ignore_file.touch(mode=0o600, exist_ok=False)
+            ignore_file.write_text("*\n", encoding="utf-8")
         self.seed = Seed.load_or_create(self.state_directory)
         self._rolls_directory = self.state_directory / "rolls"
         # An operator updates the inventory after an upgrade, and so does the lab.
@@ -197,6 +204,18 @@ class Lab:
         self._applied_scenarios.append(scenario)
         self.world.timeline.notify_watchers()
         inventory.write_host_files(self.world, self.run_directory, self.port)
+
+    def list_notes(self, lab_inventory: Path) -> list[str]:
+        """Return notes on what the lab's inventory has in place of the simulated one's settings."""
+        source = self.settings.cluster
+        if source is None:
+            return []
+        is_upgraded = self.layout.rke2_version != build_layout(source).rke2_version
+        notes = describe_replaced_settings(source, lab_inventory, is_upgraded=is_upgraded)
+        return [
+            textwrap.fill(note, 80, subsequent_indent="     ", break_on_hyphens=False)
+            for note in notes
+        ]
 
     def list_warnings(self) -> list[str]:
         """Return a warning for each reply of a scenario that has not answered any command."""

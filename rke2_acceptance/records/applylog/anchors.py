@@ -15,7 +15,14 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
-from rke2_acceptance.records.applylog.chain import LOG_FILE, ChainProblem, ChainVerifier, read_head
+from rke2_acceptance.records.applylog.chain import (
+    LOG_FILE,
+    ChainProblem,
+    ChainVerifier,
+    explain_crlf_line_endings,
+    has_crlf_line_endings,
+    read_head,
+)
 from rke2_acceptance.records.applylog.errors import LedgerError, translate_os_errors
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.records.applylog.record import LogHead, LogLine
@@ -159,6 +166,9 @@ def verify_log(
         notes.append(f"{note}; the next run moves them aside")
     matching = _compare_anchors(chain, anchors)
     problems = tuple(sorted(chain.problems, key=lambda problem: problem.line))
+    if problems and has_crlf_line_endings(folder):
+        # No line can be verified until that is corrected.
+        problems = (ChainProblem(1, explain_crlf_line_endings(folder)),)
     return Verification(
         folder / LOG_FILE, chain.line_count, chain.last, problems, (*notes, *report_notes), matching
     )

@@ -1,5 +1,6 @@
 """Reads the apply log without modifying it, and reports the lines at which its chain breaks."""
 
+import shlex
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -54,11 +55,33 @@ def read_head(folder: Path) -> LogHead | None:
     except FileNotFoundError:
         return None
     except RecordError as error:
+        if has_crlf_line_endings(folder):
+            raise build_broken_log_error(folder, str(error)) from None
         raise LedgerError(f"{folder / HEAD_FILE} is damaged: {error}") from None
+
+
+def has_crlf_line_endings(folder: Path) -> bool:
+    """Return whether the first line of the log or of its head file ends with CRLF."""
+    for name in (LOG_FILE, HEAD_FILE):
+        with suppress(OSError, LedgerError), PrivateDirectory(folder).open_reader(name) as file:
+            if file.readline(MAX_LINE_BYTES).endswith(b"\r\n"):
+                return True
+    return False
+
+
+def explain_crlf_line_endings(folder: Path) -> str:
+    """Return the likely cause of CRLF line endings, and the command that converts them back."""
+    files = shlex.join(str(folder / name) for name in (LOG_FILE, HEAD_FILE))
+    return (
+        "its line endings are CRLF, expected LF. Git converts them if core.autocrlf is set. "
+        f"To convert them back, run: perl -pi -e 's/\\r$//' {files}"
+    )
 
 
 def build_broken_log_error(folder: Path, reason: str) -> LedgerError:
     """Return the error that refuses a log with a broken chain and says how to proceed."""
+    if has_crlf_line_endings(folder):
+        return LedgerError(f"{folder / LOG_FILE}: {explain_crlf_line_endings(folder)}")
     return LedgerError(
         f"{folder / LOG_FILE} cannot be trusted: {reason}. "
         f"Run `{COMMAND.log} verify --reports={folder.parent} --cluster={folder.name}`, "

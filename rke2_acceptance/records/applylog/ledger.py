@@ -46,6 +46,11 @@ from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
 
 LOCK_FILE = "apply-log.lock"
 
+_GIT_ATTRIBUTES_FILE = ".gitattributes"
+_GIT_ATTRIBUTES = (
+    b"# These files are hashed, so Git must not convert their line endings.\n* -text\n"
+)
+
 RESERVE_FILE = "apply-log.reserve"
 RESERVE_BYTES = 256 * 1024
 # On a full disk, only the current verdict, a recovery and the run's end may use the reserve.
@@ -153,6 +158,8 @@ class Ledger(LogReader):
                         self.folder, f"it is empty, but {report_anchors[0].source} was made from it"
                     )
                 self._files.reserve_space(RESERVE_FILE, RESERVE_BYTES)
+                if not os.path.lexists(self.folder / _GIT_ATTRIBUTES_FILE):
+                    self._files.replace(_GIT_ATTRIBUTES_FILE, _GIT_ATTRIBUTES)
         except OSError as error:
             raise self._build_write_error(error) from None
         self.notes = (

@@ -25,7 +25,7 @@ class PrivateDirectory:
     path: Path
 
     def prepare(self, *, scan: bool = True) -> list[str]:
-        """Create the directory or restrict its permissions, and return a note for each change.
+        """Create the directory or restrict its permissions, and return one note if it did that.
 
         Without `scan`, the permissions of the files in it are not checked.
         """
@@ -35,18 +35,24 @@ class PrivateDirectory:
                 self.path.mkdir(mode=0o700)
                 self.path.chmod(0o700)
             with self._open_directory() as directory:
-                notes = _restrict_permissions(directory, self.path, 0o700)
+                restricted = _restrict_permissions(directory, self.path, 0o700)
                 for name in self.list_names() if scan else ():
                     with suppress(FileNotFoundError):
                         mode = os.lstat(name, dir_fd=directory).st_mode
                         if stat.S_ISREG(mode) and stat.S_IMODE(mode) != 0o600:
                             with self.open_file(name, os.O_RDONLY) as handle:
-                                notes += _restrict_permissions(handle, self.path / name, 0o600)
+                                restricted += _restrict_permissions(handle, self.path / name, 0o600)
         except OSError as error:
             raise LedgerError(
                 f"{self.path}: {error.strerror}; this is the apply log's directory"
             ) from None
-        return notes
+        if len(restricted) > 1:
+            note = (
+                f"{len(restricted)} paths in {self.path} could be read or changed by others, "
+                "as after a copy or a Git checkout; they are private now"
+            )
+            return [note]
+        return restricted
 
     @contextmanager
     def open_file(self, name: str, flags: int = os.O_RDWR | os.O_CREAT) -> Iterator[int]:

@@ -17,6 +17,7 @@ from rke2_acceptance.common.messages.text import (
 from rke2_acceptance.procedures.gates import list_steps
 from rke2_acceptance.procedures.model.procedure import CriterionKind
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.records.applylog.chain import has_crlf_line_endings
 from rke2_acceptance.records.applylog.describe import (
     format_evidence_lines,
     format_fact,
@@ -436,7 +437,9 @@ def format_verification_lines(verification: Verification) -> Iterator[str]:
         yield f"{verification.path}:{problem.line}: {to_single_line(problem.text)}"
     for note in verification.notes:
         yield f"note: {to_single_line(note)}"
-    if verification.problems:
+    if verification.problems and has_crlf_line_endings(verification.path.parent):
+        yield f"BROKEN: {verification.path} cannot be verified until its line endings are LF"
+    elif verification.problems:
         first = verification.problems[0].line
         yield f"BROKEN: {verification.path} was altered or damaged, first at line {first}"
     else:

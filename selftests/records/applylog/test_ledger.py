@@ -44,8 +44,11 @@ def test_loose_permissions_are_fixed_and_reported(tmp_path, ledger):
     reopened = Ledger.open(tmp_path, "lab")
     assert stat.S_IMODE(reopened.path.stat().st_mode) == 0o600
     assert stat.S_IMODE(reopened.folder.stat().st_mode) == 0o700
-    assert len(reopened.notes) == 2
-    assert "could be read or changed by others (0644)" in reopened.notes[1]
+    (note,) = reopened.notes
+    assert f"2 paths in {ledger.folder} could be read or changed by others" in note
+    ledger.path.chmod(0o644)
+    (note,) = Ledger.open(tmp_path, "lab").notes
+    assert "could be read or changed by others (0644)" in note
 
 
 @pytest.mark.parametrize("name", ["", LOG_FILE, LOCK_FILE, RESERVE_FILE, "apply-log.head"])

@@ -8,6 +8,7 @@ from rke2_acceptance.cluster.inventory.drill_targets import (
     find_failover_refusal,
     find_reason_not_to_move_vip,
 )
+from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, check_all
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.results import Unknown
@@ -30,6 +31,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.vip.vip import VipStatus
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.undo import Undo
+
+MIN_RETURN_TIMEOUT = float(Limits().vip_failover)
+"""The least time that the VIP gets to return. A stricter goal must not shorten the undo."""
 
 
 class VipFailover(Drill):
@@ -160,12 +164,13 @@ class VipFailover(Drill):
     def wait_for_recovery(self) -> None:
         """Wait until keepalived runs on the owner again and the preferred server holds the VIP."""
         cluster = self.context.cluster
+        timeout = max(cluster.limits.vip_failover, MIN_RETURN_TIMEOUT)
         description = "the VIP is back and every keepalived runs"
         if not any(node.vip_priority for node in cluster.nodes):
             # The owner may or may not reclaim the VIP. If it does, the samples must include that.
-            self.context.pause(cluster.limits.vip_failover, "watching whether the VIP moves back")
+            self.context.pause(timeout, "watching whether the VIP moves back")
             description = "one server holds the VIP and every keepalived runs"
-        self._wait_until_passes(self.check_health, description)
+        self.context.wait_until_passes(self.check_health, description, within=timeout)
         count, holders = len(cluster.api_servers), self.vip.status().holders
         self.messages.undone = f"keepalived runs on {count} of {count}, VIP on {', '.join(holders)}"
 

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.components.vip import failover
 from rke2_acceptance.components.vip.failover import VipFailover
 from rke2_acceptance.drills.recovery import UndoFailedError
 from selftests.components.texts import ADDRS, BASTION, CPS, CURL, PING, PING_OK
@@ -22,6 +23,11 @@ NOT_READY = Reply("[-]etcd failed\n500")
 def set_state(hosts, keepalived, *holders):
     hosts.set_keepalived(CP01, keepalived)
     assign_vip(hosts.servers, *holders)
+
+
+@pytest.fixture(autouse=True)
+def no_wait_for_the_return(monkeypatch):
+    monkeypatch.setattr(failover, "MIN_RETURN_TIMEOUT", 0.0)
 
 
 @pytest.fixture
@@ -143,3 +149,14 @@ def test_a_vip_that_may_or_may_not_return_is_watched_for_a_while(hosts, priority
     drill.context.pause = Mock()
     drill.wait_for_recovery()
     assert drill.context.pause.call_count == pauses
+
+
+def test_a_strict_failover_goal_does_not_shorten_the_undo(drill, monkeypatch):
+    monkeypatch.undo()
+    assert drill.context.cluster.limits.vip_failover == 0
+    drill.prepare()
+    polls = [("the VIP is not back",)] * 3 + [()]
+    drill.check_health = lambda: polls.pop(0)
+    drill.wait_for_recovery()
+    assert drill.messages.undone.endswith(f"VIP on {CP01}")
+    assert not polls

@@ -51,8 +51,11 @@ def test_overlapping_faults_are_not_shown_as_consecutive_and_a_note_is_shown_onc
 
 @pytest.mark.thorough
 def test_the_restore_drill_fits_on_one_screen(tmp_path):
+    summary = get_last_screen("-m", "destructive", f"--reports={tmp_path}")
+    for jargon in ("marker", "open the run", "latch", "seal"):
+        assert jargon not in summary
     assert_in_order(
-        get_last_screen("-m", "destructive", f"--reports={tmp_path}"),
+        summary,
         "P2: ",
         "save the snapshot",
         "F6-2: ",
@@ -68,6 +71,10 @@ def test_the_restore_drill_fits_on_one_screen(tmp_path):
         "undo if anything fails before the reset",
         "F6-2R: ",
         "remove the old database",
+        "refused, and changes nothing, if any worker has joined",
+        "wetopi-ops01:~/rke2-snapshots, verified",
+        "Total downtime: about 3 minutes without the API",
+        "plus what is expected in F6-2, F6-2R.",
         "Point of no return: the change marked NO RETURN in F6-3.",
     )
 

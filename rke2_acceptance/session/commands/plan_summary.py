@@ -5,18 +5,20 @@ It has what a person needs to know before authorizing the run, and omits the com
 
 from __future__ import annotations
 
+import math
 import re
 from collections import Counter
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.milestones import LOCKING, RESET
+from rke2_acceptance.cluster.queries.milestones import GUARDING, LOCKING, RESET
 from rke2_acceptance.cluster.queries.requests import KUBERNETES, HostCommand
-from rke2_acceptance.common.messages.text import shorten
+from rke2_acceptance.common.messages.text import format_count, shorten
 from rke2_acceptance.drills.context import NO_UNDO
 from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
+from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.report.layout import wrap_text
 
@@ -29,7 +31,18 @@ if TYPE_CHECKING:
 _UNDO_TIMER_PATTERN: Final = re.compile(r" --on-active=(?P<after>\d+)s ")
 _NO_UNDO_PREFIX: Final = f"{NO_UNDO}: "
 _NO_RETURN_LABEL: Final = "NO RETURN"
-_RESET_TITLE: Final = "reset etcd to the snapshot, which loses all later writes"
+_PLAIN_TITLES: Final = {
+    RESET: "reset etcd to the snapshot, which loses all later writes",
+    GUARDING: "add a guard that can block RKE2's start",
+    "open the run": "record that a restore is in progress",
+    "seal the old database": "move the old etcd database aside",
+    "latch": "block other drills until the cluster has recovered",
+    "make marker 1": "create a test ConfigMap that the restore must keep",
+    "make marker 2": "create a test ConfigMap that the restore must lose",
+    "remove marker 1": "delete the test ConfigMaps",
+    "remove marker 2": "delete the test ConfigMaps",
+}
+"""Descriptions of the steps whose titles in the log mean nothing without the manual."""
 _MAX_TITLE_LENGTH: Final = 200
 """The title of a user's step can quote a whole script, which the listing above it shows."""
 
@@ -68,12 +81,52 @@ def format_summary(cluster: Cluster, sections: Sequence[PlanSection]) -> Iterato
             irreversible.append(gate.id)
         if not section.is_complete:
             unknown.append(gate.id)
+    for section in filter(_has_reset, sections):
+        yield from _describe_restore(cluster, section, sections)
     answers = []
     if irreversible:
         answers.append(f"the change marked {_NO_RETURN_LABEL} in {', '.join(irreversible)}")
     if unknown:
         answers.append(f"not known for {', '.join(unknown)}")
     yield from wrap_text("Point of no return: ", f"{'; '.join(answers) or 'none'}.")
+
+
+def _has_reset(section: PlanSection) -> bool:
+    """Return whether the section resets etcd."""
+    return any(entry.change == RESET for entry in section.changes)
+
+
+def _describe_restore(
+    cluster: Cluster, restore: PlanSection, sections: Sequence[PlanSection]
+) -> Iterator[str]:
+    """Yield what the decision to reset etcd depends on: its condition, the backup and the cost."""
+    assert restore.gate is not None
+    if build_graph(cluster).rules.explain_too_late(restore.gate, has_workers=True):
+        phase = restore.gate.phase.value
+        yield f"Condition: phase {phase} is refused, and changes nothing, if any worker has joined."
+
+    directory = cluster.operations.get("snapshots", "~/rke2-snapshots")
+    backup = (
+        f"a copy of the snapshot in {cluster.admin_host}:{directory}, verified before any stop."
+    )
+    yield from wrap_text("Backup: ", to_single_line(backup))
+
+    limits = cluster.limits
+    stops = len(cluster.control_planes) * limits.server_stop
+    minutes = math.ceil((stops + limits.cluster_reset + limits.api_port_open) / 60)
+    downtime = (
+        f"about {format_count(minutes, 'minute')} without the API if the stops, the reset and the "
+        "start all take as long as they may"
+    )
+    others = dict.fromkeys(
+        section.gate.id
+        for section in sections
+        if section is not restore and section.gate and section.gate.drill
+    )
+    if others:
+        downtime += f", plus what is expected in {', '.join(others)}"
+    yield from wrap_text("Total downtime: ", f"{downtime}.")
+    yield "FREEZE: the run stops, and the API may stay down until the lead has chosen a recovery."
 
 
 def _summarize_section(cluster: Cluster, section: PlanSection) -> Iterator[_Row]:
@@ -132,7 +185,7 @@ def _describe_changes(cluster: Cluster, entries: Iterable[PlannedRequests]) -> s
     """Return the changes in order, such as `on a: stop, start; on b, c: remove the database`."""
     changes: list[_Change] = []
     for position, entry in enumerate(entries):
-        title = _RESET_TITLE if entry.change == RESET else str(entry.change)
+        title = _PLAIN_TITLES.get(str(entry.change), str(entry.change))
         for host in _list_hosts(entry):
             _add_change(changes, shorten(title, _MAX_TITLE_LENGTH), host, position)
     groups = groupby(changes, key=lambda change: _format_hosts(cluster, list(change.hosts)))
@@ -168,8 +221,7 @@ def _describe_timers(cluster: Cluster, section: PlanSection) -> Iterator[_Row]:
             timer := _UNDO_TIMER_PATTERN.search(request.command)
         ):
             hosts_by_delay.setdefault(timer["after"], []).append(request.host)
-    has_reset = any(entry.change == RESET for entry in section.changes)
-    deadline = " before the reset" if has_reset else ""
+    deadline = " before the reset" if _has_reset(section) else ""
     for delay, hosts in hosts_by_delay.items():
         timers = f"a timer on {_format_hosts(cluster, hosts)}"
         yield "undo", f"by this run; if it dies{deadline}, by {timers} within {delay} s"

@@ -398,6 +398,9 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     if gate.impact:
         yield "impact", f"the command below {gate.impact}"
     yield "run", f"{COMMAND_NAME} run {gate.id}{authorization}{attestation}"
+    if gate.acceptable:
+        yield "accept", "Repair a failure if you can. To go on without a repair, record why:"
+        yield "", f"{COMMAND_NAME} --accept='{gate.id}: REASON' --operator=NAME"
 
 
 def _format_rollbacks(phase: Step, graph: TaskGraph) -> Iterator[str]:

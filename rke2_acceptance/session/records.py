@@ -12,9 +12,11 @@ from rke2_acceptance.cluster.queries.findings import (
     FindingsMessage,
     format_findings,
     get_hint_label,
+    split_into_findings,
 )
 from rke2_acceptance.cluster.queries.requests import CommandResult, ExecResult, HttpResponse
 from rke2_acceptance.cluster.queries.results import withhold_user_fields
+from rke2_acceptance.common.findings.causes import HAZARDS
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.records.applylog import evidence
@@ -41,7 +43,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.session.run_state import RunState
 
-_MAX_LOGGED_ITEMS = 50
+MAX_LOGGED_ITEMS = 50
 
 
 def _build_gate_record(
@@ -81,18 +83,32 @@ def _build_gate_record(
         section=attempt.gate.section,
         title=title,
         deviation=attempt.gate.deviation,
-        found=serialize_findings(
-            format_failure_reason(attempt),
-            None if attempt.gate.is_user_code else cluster,
-            has_links=bool(attempt.gate.symptom_of),
-        )
-        if not verdict.satisfies_dependents
-        else {},
+        found={} if verdict.satisfies_dependents else serialize_failure(attempt, cluster),
     )
     if is_left_out(record):
         text = f"Left out: {explain_unmeasured(record)}."
         return replace(record, title=text, summary=text)
-    return record
+    return record.with_acceptance(attempt.acceptance)
+
+
+def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
+    """Return the field `found` of a gate that has not passed, with what an acceptance needs."""
+    gate = attempt.gate
+    reason = format_failure_reason(attempt)
+    found = serialize_findings(
+        reason, None if gate.is_user_code else cluster, has_links=bool(gate.symptom_of)
+    )
+    if attempt.not_run or not gate.acceptable:
+        return found
+    findings = split_into_findings(reason)
+    # Many findings share one tuple, so equal tuples are removed before they are read.
+    groups = dict.fromkeys(finding.unchecked for finding in findings)
+    unchecked = list(dict.fromkeys(text for group in groups for text in group))
+    found["hazards"] = sorted({str(finding.shows) for finding in findings} & HAZARDS.keys())
+    return found | _drop_empty_fields(
+        unchecked=list(map(redact, unchecked[:MAX_LOGGED_ITEMS])),
+        interrupted=attempt.interrupted or not attempt.errors,
+    )
 
 
 def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateRecord:
@@ -103,6 +119,7 @@ def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateR
         verdict=Verdict.FAIL if error.confirmed else Verdict.UNKNOWN,
         summary=" ".join(str(error).split()),
         facts={},
+        acceptance=None,
         title=UNDO_TITLE,
         deviation=None,
         found=serialize_findings(str(error)),
@@ -118,9 +135,9 @@ def serialize_findings(
     With `has_links`, each finding keeps its `symptom_of`, by which the cards of gates are grouped.
     """
     message = cast("FindingsMessage", format_findings([text]))
-    logged = map(Finding, filter(None, message.findings[:_MAX_LOGGED_ITEMS]))
+    logged = map(Finding, filter(None, message.findings[:MAX_LOGGED_ITEMS]))
     findings = [serialize_finding(finding, cluster, has_links=has_links) for finding in logged]
-    omitted = len(message.findings[_MAX_LOGGED_ITEMS:])
+    omitted = len(message.findings[MAX_LOGGED_ITEMS:])
     parts = _drop_empty_fields(
         findings=findings, since=message.since, consequence=message.consequence, more=omitted
     )
@@ -138,7 +155,7 @@ def serialize_finding(
         hint_label=get_hint_label(finding.hint) if finding.hint else "",
         cause=finding.cause,
         code=str(finding.code),
-        rows=list(finding.details[:_MAX_LOGGED_ITEMS]),
+        rows=list(finding.details[:MAX_LOGGED_ITEMS]),
         seen=finding.observed,
         symptom_of=has_links and list(map(str, finding.symptom_of)),
         shows=has_links and str(finding.shows),

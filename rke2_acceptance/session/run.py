@@ -232,7 +232,10 @@ class Run(RunState):
         self.verdicts[attempt.key] = record.verdict
         # A user's drill can be refused on one node after it has disrupted another.
         has_caused_fault = self.drill_activity and self.drill_activity.has_confirmed_fault
-        if (attempt.has_started_drill or has_caused_fault) and record.verdict is not Verdict.PASS:
+        if (attempt.has_started_drill or has_caused_fault) and record.verdict not in {
+            Verdict.PASS,
+            Verdict.ACCEPTED,
+        }:
             self.failed_drill = self.failed_drill or record
         if record.verdict.supersedes_earlier and not attempt.gate.is_custom:
             self._facts[attempt.key] = record.facts
@@ -291,7 +294,11 @@ class Run(RunState):
                 *other_runs.describe_remote_drill(self),
                 *self.client.list_login_noise_warnings(),
             ]
-        counts = Counter(map(str, self.verdicts.values()))
+        measured = {record.key: record.measured_verdict for record in self.records}
+        counts = Counter(
+            measured[key] if verdict is Verdict.ACCEPTED else verdict
+            for key, verdict in self.verdicts.items()
+        )
         totals = {verdict.value: counts[verdict] for verdict in Verdict if counts[verdict]}
         optional_fields = {"not_due": self.not_due} if self.not_due else {}
         self.recorder.write_end(status=status, verdicts=totals, **optional_fields)

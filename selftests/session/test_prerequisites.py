@@ -65,7 +65,11 @@ def test_a_per_node_gate_depends_only_on_gates_of_the_same_node():
 @pytest.mark.parametrize("verdict", list(Verdict))
 @pytest.mark.parametrize(
     ("gate", "also_accepted"),
-    [("B.1", set()), ("0.3", {Verdict.ATTESTED}), ("G.9", {Verdict.DEFERRED, Verdict.ATTESTED})],
+    [
+        ("B.1", set()),
+        ("0.3", {Verdict.ATTESTED, Verdict.ACCEPTED}),
+        ("G.9", {Verdict.ACCEPTED, Verdict.DEFERRED, Verdict.ATTESTED}),
+    ],
 )
 def test_pass_and_the_verdicts_that_a_gate_allows_satisfy_dependents(gate, also_accepted, verdict):
     unsatisfied = describe_unsatisfied([gate], {gate: verdict})

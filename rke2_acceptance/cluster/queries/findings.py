@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from copy import copy
 from enum import IntEnum, StrEnum
 from operator import not_
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar
@@ -180,6 +181,7 @@ class Finding(str):  # noqa: SLOT000
         occurrences: How many events it counts, such as restarts. A roll compares this number to
             tell whether they go on.
         shows: The fault that it proves, if the suite reacts to one that its code does not name.
+        unchecked: The inconclusive results that this failure has outranked. The suite sets this.
         since: When health runs first saw it without interruption. The suite sets this.
         waived: Whether a waiver turned it into a warning. The suite sets this.
         excused_by: The id of the open roll that turned it into a warning. The suite sets this.
@@ -205,6 +207,7 @@ class Finding(str):  # noqa: SLOT000
     reporter: str = ""
     occurrences: int = 0
     shows: str = ""
+    unchecked: tuple[str, ...] = ()
     since: str = ""
     waived: bool = False
     excused_by: str = ""
@@ -397,7 +400,22 @@ def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Fi
     reasons = by_level[Level.UNKNOWN] | dict.fromkeys(inconclusive)
     if reasons and not by_level[Level.FAIL]:
         raise InconclusiveError(format_findings(reasons))
-    return tuple(by_level[Level.FAIL])
+    if not reasons:
+        return tuple(by_level[Level.FAIL])
+    unchecked = tuple(
+        str.__str__(reason.copy_with(hint="")) for reason in split_into_findings(*reasons)
+    )
+    return tuple(_add_unchecked(failure, unchecked) for failure in by_level[Level.FAIL])
+
+
+def _add_unchecked(failure: str, unchecked: tuple[str, ...]) -> str:
+    """Return the same message with a record of what it hides, which an acceptance must know."""
+    if isinstance(failure, FindingsMessage):
+        message = copy(failure)
+        message.findings = tuple(_add_unchecked(part, unchecked) for part in failure.findings)
+        return message
+    finding = failure if isinstance(failure, Finding) else Finding(failure)
+    return finding.copy_with(unchecked=finding.unchecked + unchecked)
 
 
 def check_all(*checks: Callable[[], Findings]) -> Findings:

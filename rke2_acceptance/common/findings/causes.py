@@ -36,7 +36,17 @@ class Cause(StrEnum):
     CILIUM_OPERATOR = "cilium-operator"
     HUBBLE_RELAY = "hubble-relay"
     COREDNS = "coredns"
+    DUPLICATE_ADDRESS = "duplicate-address"
+    EXPOSED_KEY = "exposed-key"
 
     def on(self, node: str = "{node}") -> str:
         """Return the name of this cause on a node. The default stands for a finding's own node."""
         return f"{self} {node}"
+
+
+HAZARDS: Final[dict[str, str]] = {
+    Cause.ETCD_SPLIT: "a second etcd cluster",
+    Cause.DUPLICATE_ADDRESS: "a duplicate address",
+    Cause.EXPOSED_KEY: "an exposed key",
+}
+"""The faults that nobody can accept, whichever gate `shows` them, with their descriptions."""

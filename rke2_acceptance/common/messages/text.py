@@ -4,6 +4,7 @@ import shutil
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from difflib import get_close_matches
+from itertools import pairwise
 
 from rke2_acceptance.common.messages.plain_values import is_plain_value
 
@@ -90,6 +91,13 @@ def join_abbreviated(items: Sequence[str]) -> str:
     """Join items as `a, b and c`. Of more than five, name four and count the rest."""
     *first, last = [*items[:4], f"{len(items) - 4} more"] if items[5:] else items
     return f"{', '.join(first)} and {last}" if first else last
+
+
+def has_abbreviated_list(text: str) -> bool:
+    """Return whether the text only counts some items of a list, as the two functions above do."""
+    return any(
+        first.isdigit() and second.startswith("more") for first, second in pairwise(text.split())
+    )
 
 
 def count_and_name(names: Iterable[str], noun: str) -> str:

@@ -25,6 +25,7 @@ from rke2_acceptance.cluster.queries.kube.model import parse_list, parse_unique_
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
@@ -139,7 +140,7 @@ def _check_no_cidr_overlap(cilium_nodes: Mapping[str, CiliumNode]) -> Iterator[F
             message = f"podCIDR {network} of {name} overlaps {widest[0]} of {widest[1]}"
             yield PermanentFinding(
                 message, where=f"{name}, {widest[1]}", hint=Diagnose(OPERATOR_LOGS)
-            )
+            ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
         else:
             widest = network, name
 

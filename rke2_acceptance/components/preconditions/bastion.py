@@ -50,6 +50,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.cluster.transport.kube import bastion_kubeconfig, kubeconfig
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.pins import format_pin_hint
 from rke2_acceptance.components.preconditions import checkouts
@@ -295,7 +296,7 @@ def _check_kubeconfig_copy(
         hint = Fix(f"renew it if others could read it; on {cluster.admin_host}: chmod 600 {path}")
         yield Finding(
             f"{path} has mode {excerpt(bastion_copy.mode)}", expected="must be 600", hint=hint
-        )
+        ).copy_with(shows="" if bastion_copy.mode.endswith("00") else Cause.EXPOSED_KEY)
     if bastion_copy.server != vip:
         message = f"the kubeconfig points to {excerpt(bastion_copy.server)}"
         yield Finding(

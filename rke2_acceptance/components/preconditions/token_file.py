@@ -27,6 +27,7 @@ from rke2_acceptance.cluster.queries.results import (
     stderr_reason,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
@@ -187,7 +188,7 @@ def _check_token_properties(token_file: TokenFile) -> Iterator[str]:
         hint: str = Fix(f"tell the lead, then run: chmod 600 {quote_path(token_file.path)}")
         yield Finding(
             f"the join token has mode {facts.mode:04o}", expected="must be 0600", hint=hint
-        )
+        ).copy_with(shows=Cause.EXPOSED_KEY if facts.mode & 0o044 else "")
     # Only a single newline may follow the 32 characters.
     is_well_formed = token_file.starts_with_hex and size in {(0, 32), (1, 33)}
     if not (
@@ -207,4 +208,4 @@ def _check_token_properties(token_file: TokenFile) -> Iterator[str]:
         hint = "treat the token as exposed, and tell the lead"
         yield Finding(
             "Git tracks or once tracked the join token, by this name or another", hint=hint
-        )
+        ).copy_with(shows=Cause.EXPOSED_KEY)

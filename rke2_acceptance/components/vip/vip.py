@@ -239,7 +239,7 @@ def _build_multiple_holders_finding(
         details=details,
         hint=hint,
         cause="several holders of the VIP",
-    )
+    ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
 
 
 def _get_unready_reason(node_status: NodeVipStatus, applied: AppliedServers) -> str | Unknown:
@@ -264,7 +264,7 @@ def check_no_worker_has_vip(
             f"{name}, a worker, has the VIP {addresses[0]}",
             where=name,
             hint=Diagnose(f"on {name}: ip addr"),
-        )
+        ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
         for name, addresses in addresses_by_worker.items()
         if not isinstance(addresses, Unknown) and addresses
     )

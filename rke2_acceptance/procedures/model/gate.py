@@ -103,6 +103,7 @@ class Gate:
         hosts: The roles and host names on which a gate with the scope `SELECTED` runs.
         depends_on_steps: Further phases whose gates must be satisfied first.
         declared_at: The file and line of a gate that a user has declared, or else empty.
+        acceptable: A named person may accept a failure of this built-in gate.
         code_digest: The digest of such a gate's code, as the latest run has found it.
     """
 
@@ -141,6 +142,7 @@ class Gate:
     symptom_of: tuple[str, ...] = ()
     code_digest: str = ""
     impact: str = ""
+    acceptable: bool = False
 
     @property
     def is_declared(self) -> bool:
@@ -174,6 +176,8 @@ class Gate:
         it, regardless of what a log contains. For an `adopted` gate both count: ATTESTED means that
         the step was done, and DEFERRED that it was not.
         """
+        if verdict is Verdict.ACCEPTED:
+            return self.acceptable
         if adopted and self.adoptable:
             return verdict.satisfies_dependents
         if verdict is Verdict.ATTESTED:

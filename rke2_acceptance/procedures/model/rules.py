@@ -37,6 +37,7 @@ class Rules:
         worker_join_gate: The per-node gate whose PASS shows that a worker has joined.
         membership_gate: The gate whose PASS shows that every server has been a member of etcd.
         restore_gate: The drill that restores etcd.
+        acceptable_before_restore: The only gates with whose acceptance that drill's step starts.
         drain_gate: The drill that drains a worker, which a later run may have to undo.
         object_edit_gate: The drill that edits an object, which a later run may have to revert.
         probe_secret_gate: The gate that creates a Secret, which a later run may have to remove.
@@ -64,6 +65,7 @@ class Rules:
     worker_join_gate: str | None = None
     membership_gate: str | None = None
     restore_gate: str | None = None
+    acceptable_before_restore: tuple[str, ...] = ()
     drain_gate: str | None = None
     object_edit_gate: str | None = None
     probe_secret_gate: str | None = None

@@ -122,6 +122,8 @@ class _BringUpRules(Rules):
     worker_join_gate = "D.1"
     membership_gate = "C.1"
     restore_gate = "F6-3"
+    # These are about reviews and the workstation, on which the restore does not rely.
+    acceptable_before_restore = ("0.1", "0.2", "0.3", "0.5", "0.9")
     drain_gate = "W-1"
     object_edit_gate = "G.9"
     probe_secret_gate = "0.8"

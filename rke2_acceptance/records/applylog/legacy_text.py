@@ -1,7 +1,7 @@
 """Finding codes for log lines that were written before findings had a code.
 
-This is the only module that interprets the text of a logged message. The patterns quote releases
-0.1 and 0.2, so they must not change when a message is reworded.
+This is the only module that interprets the text of a logged message. The patterns quote earlier
+releases, so they must not change when a message is reworded.
 """
 
 import re
@@ -9,9 +9,10 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.canonical_json import JSON
-from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
+from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty, parse_name_set
 
 _OBSERVED_KEY: Final = "seen"
 _HINT_KEY: Final = "look"
@@ -37,6 +38,32 @@ _RULES: Final = (
     _Rule(FindingCode.NOT_AUTHORIZED, _HINT_KEY, "--authorize=NAME", Verdict.UNAUTHORIZED),
     _Rule(FindingCode.CHANGE_NOTHING, _HINT_KEY, "^change nothing"),
 )
+_HAZARD_PATTERNS: Final = {
+    Cause.ETCD_SPLIT: "separate etcd clusters",
+    Cause.DUPLICATE_ADDRESS: (
+        "nodes hold the VIP|a worker, has the VIP|replies to ARP|^podCIDR .* overlaps"
+    ),
+    Cause.EXPOSED_KEY: "tracked the join token|(token|config) has mode (?![0-7]+00$)",
+}
+
+
+def list_hazards(record: GateRecord) -> list[str]:
+    """Return the record's faults that nobody can accept. Releases up to 0.7 did not log them."""
+    if "hazards" in record.found:
+        return sorted(parse_name_set(record.found["hazards"]))
+    texts = [str(entry.get(_OBSERVED_KEY)) for entry in list_finding_entries(record)]
+    return [
+        cause.value
+        for cause, pattern in _HAZARD_PATTERNS.items()
+        if any(re.search(pattern, text) for text in texts)
+    ]
+
+
+def has_interrupted_result(record: GateRecord) -> bool:
+    """Return whether the run was ended during the gate. Releases up to 0.7 had no field for it."""
+    return record.found.get("interrupted") is True or bool(
+        re.search("interrupted by SIG|^the run ended before", record.summary)
+    )
 
 
 def get_finding_codes(record: GateRecord) -> list[str | None]:

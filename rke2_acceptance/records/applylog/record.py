@@ -23,6 +23,11 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 GENESIS_HASH = "0" * 64  # the `prev` of the first line
 API_ONLY_FIELD = "api_only"  # in the `run-start` line and the facts of a run without SSH
 API_IDENTITY_PREFIX = "api:"  # stands for the CA in the identity that such a run reads
+ACCEPTED_FIELD = "accepted"  # in an acceptance's `deviation` line, and in later `gate` lines
+ACCEPTED_LINES_FIELD = "accepted_lines"  # the numbers of the `gate` lines that the former accepts
+_LOGGED_VERDICTS = {
+    verdict.value: verdict for verdict in Verdict if verdict is not Verdict.ACCEPTED
+}
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 _TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,6})?Z")
 _ENVELOPE_FIELDS = ("seq", "at", "run", "kind", "prev", "hash")
@@ -140,6 +145,34 @@ class LogLine:
 
 
 @dataclass(frozen=True, slots=True)
+class Acceptance:
+    """A named person's decision to go on although a gate has this verdict."""
+
+    verdict: Verdict
+    name: str
+    reason: str
+    at: datetime
+
+    def to_json(self) -> dict[str, JSON]:
+        """Return the value of the log's field `accepted`."""
+        return {"name": self.name, "reason": self.reason, "at": format_timestamp(self.at)}
+
+    @classmethod
+    def from_json(cls, value: JSON, verdict: Verdict) -> Self | None:
+        """Parse that field. Return None if it is malformed, or the verdict is not a failure."""
+        match value, verdict:
+            case {"name": str(name), "reason": str(reason), "at": str(at)}, (
+                Verdict.FAIL | Verdict.UNKNOWN
+            ):
+                if name and reason and (time := parse_utc(at)):
+                    return cls(verdict, to_single_line(name), to_single_line(reason), time)
+        return None
+
+    def __str__(self) -> str:
+        return f"{self.verdict} accepted by {self.name} on {self.at:%Y-%m-%d}: {self.reason}"
+
+
+@dataclass(frozen=True, slots=True)
 class GateRecord:
     """The result of one gate in one run. A per-node gate has one record for each node."""
 
@@ -161,6 +194,18 @@ class GateRecord:
     run: str | None = None
     found: Mapping[str, JSON] = field(default_factory=dict)  # the structured findings
     roll_id: str | None = None  # the upgrade or maintenance that it belongs to, added by the ledger
+    acceptance: Acceptance | None = None  # set exactly if the verdict is ACCEPTED
+
+    @property
+    def measured_verdict(self) -> Verdict:
+        """Return the verdict that the log stores, which an acceptance does not change."""
+        return self.acceptance.verdict if self.acceptance else self.verdict
+
+    def with_acceptance(self, acceptance: Acceptance | None) -> Self:
+        """Return the record as ACCEPTED, or unchanged if there is no acceptance."""
+        if acceptance is None:
+            return self
+        return replace(self, verdict=Verdict.ACCEPTED, acceptance=acceptance)
 
     @property
     def is_api_only(self) -> bool:
@@ -184,12 +229,13 @@ class GateRecord:
                 name: getattr(self, name)
                 for name in ("gate", "node", "summary", *_GATE_DEFINITION_FIELDS)
             },
-            "verdict": self.verdict.value,
+            "verdict": self.measured_verdict.value,
             "evidence": list(self.evidence),
             "facts": dict(self.facts),
             "started": format_timestamp(self.started),
             "seconds": round(self.seconds, 3),
             **({"found": dict(self.found)} if self.found else {}),
+            **({ACCEPTED_FIELD: self.acceptance.to_json()} if self.acceptance else {}),
         }
 
     @classmethod
@@ -205,11 +251,11 @@ class GateRecord:
         if line.kind not in {LineKind.GATE, LineKind.CHECK} or "gate" not in texts:
             raise RecordError("it names no gate")
         seconds = get_field("seconds")
-        return cls(
+        record = cls(
             gate=to_single_line(texts["gate"]),
             node=to_single_line(texts["node"]) if "node" in texts else None,
             # An unreadable verdict must not satisfy anything.
-            verdict=Verdict.__members__.get(texts.get("verdict", ""), Verdict.UNKNOWN),
+            verdict=_LOGGED_VERDICTS.get(texts.get("verdict", ""), Verdict.UNKNOWN),
             summary=texts.get("summary", ""),
             started=parse_utc(texts.get("started", "")) or datetime.fromisoformat(line.at),
             seconds=min(max(0.0, float(seconds)), _MAX_DURATION_SECONDS)
@@ -229,6 +275,8 @@ class GateRecord:
                 if name in texts
             },
         )
+        accepted = get_field(ACCEPTED_FIELD) if line.kind is LineKind.GATE else None
+        return record.with_acceptance(Acceptance.from_json(accepted, record.verdict))
 
 
 def dict_or_empty(value: JSON) -> dict[str, JSON]:

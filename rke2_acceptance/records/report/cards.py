@@ -69,6 +69,8 @@ class CardStatus(StrEnum):
     PAUSED = "PAUSED"
     """The authorization of `watch` expired. The roll is intact and can be continued."""
     UNAUTHORIZED = "UNAUTHORIZED"
+    ACCEPTED = "ACCEPTED"
+    """The only gates that did not pass are those whose failures a person has accepted."""
     WARN = "WARN"
     GREEN = "GREEN"
     """The selected gates passed, but they are only part of their phases."""

@@ -47,7 +47,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
 VERDICT_ORDER: Final = tuple(
-    map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))
+    map(
+        Verdict,
+        ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "ACCEPTED", "PASS", "ATTESTED", "DEFERRED"),
+    )
 )
 NOT_DUE: Final = "NOT DUE"
 """Shown in place of a verdict for a drill that is already done."""
@@ -262,7 +265,11 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     kind = find_run_kind(verdicts)
     if kind and kind.summarize:
         card.headline, card.rows = load_function(kind.summarize)(list(records))
-    if len(phases) > 1 and any(record.adopted for record in records):
+    earlier = (log.current.records[key] for key in run.not_due if key in log.current.records)
+    if accepted := [record for record in (*records, *earlier) if record.acceptance]:
+        card.status = CardStatus.ACCEPTED
+        card.gate_names = format_gate_names(accepted)
+    elif len(phases) > 1 and any(record.adopted for record in records):
         card.status = CardStatus.ADOPTED
     elif verdicts and not is_complete:
         card.status = CardStatus.GREEN

@@ -14,8 +14,8 @@ from rke2_acceptance.common.workstation.installation import (
     SUITE_DIR,
     find_project_root,
 )
-from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS
-from rke2_acceptance.session.rolls.options import parse_marker
+from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS, list_shared_options
+from rke2_acceptance.session.rolls.options import ACTIONS, parse_marker
 
 DEFAULT_INVENTORY: Final = Path("inventories/default.yaml")
 NO_INVENTORY_MESSAGE: Final = (
@@ -101,7 +101,11 @@ def has_cluster_options(config: pytest.Config) -> bool:
     texts = (option.inventory, option.clear_latch, option.release_lock, option.authorize)
     discovery = (option.ssh, option.write_inventory, option.rke2_kubeconfig, option.rke2_context)
     switches = (option.lab, option.scenario, option.ping, option.plan, option.gate, option.adopt)
-    return any(switches) or any(text is not None for text in (*texts, *discovery))
+    return (
+        any(switches)
+        or accepts_gates(config)
+        or any(text is not None for text in (*texts, *discovery))
+    )
 
 
 def is_suite_run(config: pytest.Config) -> bool:
@@ -196,9 +200,18 @@ def uses_cluster(item: pytest.Item) -> bool:
 
 
 def list_command_options(config: pytest.Config) -> list[str]:
-    """Return the given options that contact hosts but run no gate, such as `ping`."""
+    """Return the given options that are commands and run no gate, such as `ping`."""
     names = [name for name in _COMMAND_OPTIONS if config.getoption(name)]
+    names += ["accept"] * accepts_gates(config)
     return names + ["status"] * (_selects_roll_status(config) and not config.option.plan)
+
+
+def accepts_gates(config: pytest.Config) -> bool:
+    """Return whether `--accept` is about the runbook's gates, and not a roll's or a restore's."""
+    option = config.option
+    if parse_marker(option.markexpr) or "--accept" in list_shared_options(option.markexpr):
+        return False
+    return any(value.strip().partition(".")[0] not in ACTIONS for value in option.rke2_accept or ())
 
 
 def _selects_roll_status(config: pytest.Config) -> bool:

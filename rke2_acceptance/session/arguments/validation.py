@@ -55,6 +55,7 @@ _DISABLED_PLUGIN_PREFIXES = ("no:rke2_acceptance.", "no:fixtures.session.", "no:
 def require_valid_options(config: pytest.Config) -> None:
     """Raise `UsageError` for the first invalid option, or else for all unsafe options together."""
     for check in (
+        _check_acceptance_alone,
         _check_options_consistent,
         _check_kubeconfig_options,
         _check_ssh_options,
@@ -120,6 +121,24 @@ def _check_options_consistent(config: pytest.Config) -> Iterator[str]:
         yield f"{' and '.join(commands + listing_options)} do different things: choose one"
     if gate_ids := [gate.id for gate in list_gates() if gate.id in config.args]:
         yield f"{gate_ids[0]} is a gate, not a file. Type: --gate={','.join(gate_ids)}"
+
+
+def _check_acceptance_alone(config: pytest.Config) -> Iterator[str]:
+    """Yield a message if a gate is to be accepted without a name, or during other work."""
+    option = config.option
+    if not invocation.accepts_gates(config):
+        return
+    if option.markexpr or option.keyword or option.gate or invocation.list_custom_paths(config):
+        yield (
+            "--accept belongs to a step of a roll, or else records a decision and runs no gate. "
+            "To accept a failed gate, select nothing: --accept='GATE: REASON' --operator=NAME"
+        )
+    if invocation.discovers_cluster(config):
+        yield _describe_inventory_option(config, "accept")
+    if option.authorize or not option.operator:
+        yield "--accept needs your name in --operator=NAME, and takes no --authorize"
+    if others := [name for name in invocation.list_command_options(config) if name != "accept"]:
+        yield f"--accept and {format_option_name(others[0])} do different things: choose one"
 
 
 def _check_sudo_options(config: pytest.Config) -> Iterator[str]:

@@ -52,14 +52,14 @@ def select_adopted_gates(config: pytest.Config) -> None:
 def exclude_measured_gates(session: pytest.Session, log: LogState) -> None:
     """Keep gates that this log has already measured from being attested.
 
-    A gate that passed is deselected, and a read-only gate that did not pass is run again.
+    A gate that passed or was accepted is deselected, and any other read-only gate is run again.
     """
     for item in list(session.items):
         gate = get_gate(item)
         key = get_gate_key(item) if gate else ""
         if not (gate and gate.adoptable and was_measured(log.current.records.get(key))):
             continue
-        if log.current.records[key].verdict is Verdict.PASS:
+        if log.current.records[key].verdict in {Verdict.PASS, Verdict.ACCEPTED}:
             session.items.remove(item)
         elif not gate.needs_authorization:
             del session.config.stash[ADOPTION][gate.id]

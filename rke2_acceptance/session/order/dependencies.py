@@ -91,8 +91,8 @@ def load_logged_verdicts(item: pytest.Item, run: RunState, keys: list[str]) -> N
     results = DependencyManager.getManager(item, "session").results
     verdicts = run.get_verdicts(keys)
     for key in keys:
-        # A deferred gate is a skip to pytest, but the runbook continues after it.
-        if run.verdicts.get(key) in {None, Verdict.DEFERRED}:
+        # A deferred or accepted gate is a skip to pytest, but the runbook continues after it.
+        if run.verdicts.get(key) in {None, Verdict.DEFERRED, Verdict.ACCEPTED}:
             passed = not find_unsatisfied([key], verdicts)
             results[_get_result_name(item, key)] = _build_result(passed=passed)
     for name in list_named_gates(item):

@@ -34,9 +34,9 @@ def list_gate_history(
     for record in map(parse_gate_record, lines):
         if record is None or record.gate != gate_id:
             continue
-        if record.verdict.satisfies_dependents and record.identity == identity:
+        if record.measured_verdict.satisfies_dependents and record.identity == identity:
             history.append(record.facts)
-        elif record.verdict is Verdict.FAIL and record.identity in {None, identity}:
+        elif record.measured_verdict is Verdict.FAIL and record.identity in {None, identity}:
             history.append({FAILED_AT_KEY: int(record.started.timestamp())})
     return history
 

@@ -33,6 +33,8 @@ def skip_if_not_due(item: pytest.Item, run: Run, gate: Gate) -> None:
     if record is None or _may_be_latched(run):
         return
     summary = sanitize_output(f"{record.verdict} on {GateEvidence(gate.id, record).date_text}")
+    if record.acceptance:
+        summary = sanitize_output(f"{record.verdict}: {record.acceptance}")
     run.not_due[key] = summary
     run.current = None
     properties = {

@@ -10,9 +10,11 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import shorten
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.records.applylog import evidence
+from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.describe import Attestation, format_evidence_lines
 from rke2_acceptance.session.checks import subprocesses
 from rke2_acceptance.session.marks import IS_NESTED
+from rke2_acceptance.session.order.accepted_gates import find_lasting_acceptance
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_error
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.records import keep_first_and_last_results
@@ -32,8 +34,18 @@ def annotate_report(
     item: pytest.Item, report: pytest.TestReport, attempt: GateAttempt, run: Run
 ) -> None:
     """Add the verdict to a test stage's report, and record the gate after its teardown."""
-    verdict, _ = decide_verdict(attempt)
-    if report.failed and report.when in attempt.errors:
+    verdict, summary = decide_verdict(attempt)
+    if report.failed:
+        attempt.interrupted |= bool(item.session.shouldstop)
+        attempt.acceptance = find_lasting_acceptance(run, attempt)
+    if report.failed and attempt.acceptance:
+        # To pytest it is a skip, which neither fails the run nor counts as a pass.
+        verdict = Verdict.ACCEPTED
+        path, line, _ = item.location
+        reason = f"{verdict}: {attempt.acceptance}; observed: {summary}"
+        report.outcome = "skipped"
+        report.longrepr = (path, (line or 0) + 1, sanitize_output(reason))
+    elif report.failed and report.when in attempt.errors:
         message = format_error(attempt.errors[report.when], is_custom=attempt.gate.is_user_code)
         report.longrepr = sanitize_output(
             truncate_explanation("\n".join(format_explanation(attempt, verdict, message)))
@@ -154,7 +166,11 @@ def _build_junit_properties(record: GateRecord) -> list[tuple[str, object]]:
 
 
 def _list_attestation_properties(record: GateRecord) -> Iterator[tuple[str, str]]:
-    """Yield the JUnit properties that say who attested a gate, when, and with what text."""
+    """Yield the JUnit properties that say who attested or accepted a gate, when, and why."""
+    if acceptance := record.acceptance:
+        yield "accepted_by", acceptance.name
+        yield "accepted_at", format_timestamp(acceptance.at)
+        yield "accepted_reason", acceptance.reason
     attestation = (
         Attestation.from_facts(record.facts) if record.verdict is Verdict.ATTESTED else None
     )

@@ -294,7 +294,9 @@ class Screen:
         worst_count = sum(record.verdict is worst.verdict for record in records)
         nodes = f"{worst_count} of {self._expected_counts[worst.gate]}" if worst.node else ""
         margin = f"  {worst.verdict}  {worst.gate}  ".ljust(self._gate_id_width + 10)
-        if is_left_out(worst):
+        if worst.acceptance:
+            lines = layout.wrap_text(margin, format_finding_headline(get_record_findings(worst)[0]))
+        elif is_left_out(worst):
             lines = layout.wrap_text("  left out  ", f"{worst.gate}: {explain_unmeasured(worst)}")
         elif worst.verdict.satisfies_dependents:
             lines = layout.wrap_text(margin, self._describe_satisfied_gate(worst, nodes))
@@ -387,6 +389,9 @@ class Screen:
         run, worst = self._run, summary.cards[0]
         for gate_id, earlier in run.not_due.items() if self._verbose >= 0 else ():
             yield from layout.wrap_text(f"  {NOT_DUE}  {gate_id}  ", earlier)
+        for record in list_worst_records(summary.records):
+            if record.acceptance:
+                yield from layout.wrap_text("note: ", f"{record.gate}: {record.acceptance}")
         blocked = [record for record in summary.records if record.verdict is Verdict.BLOCKED]
         if (
             blocked

@@ -36,6 +36,8 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError(f"a step of a roll is selected on its own, {_HOW_TO_SELECT}")
     elif invocation.is_suite_run(config):
         for name in options.list_given_options(config):
+            if name == "--accept" and invocation.accepts_gates(config):
+                continue
             if name not in list_shared_options(markexpr):
                 raise pytest.UsageError(f"{name} belongs to a step of a roll, {_HOW_TO_SELECT}")
 

@@ -220,6 +220,11 @@ class UnfinishedDrill:
         return any(_marks_drill_end(line) for line in self.steps)
 
     @property
+    def is_known_recovered(self) -> bool:
+        """Return whether the drill itself or a later run has found the cluster recovered."""
+        return self.recovered or any(map(_confirms_recovery, self.checks))
+
+    @property
     def is_frozen(self) -> bool:
         """Return whether this restore may have begun its reset, so nothing may be started."""
         states = self._list_field_values("state", step=milestones.RESET)
@@ -509,8 +514,11 @@ class UndoTracker:
         settled_seq = max(
             self._last_recovered_seq, self._last_pass_seqs.get(drill.gate, 0), reported_seq
         )
-        recovered = drill.recovered or any(map(_confirms_recovery, drill.checks))
-        return drill.made_changes and not recovered and settled_seq < drill.steps[-1].seq
+        return (
+            drill.made_changes
+            and not drill.is_known_recovered
+            and settled_seq < drill.steps[-1].seq
+        )
 
 
 def _confirms_recovery(check: LogLine) -> bool:

@@ -26,6 +26,7 @@ from rke2_acceptance.records.applylog.restore import RESTORE_ID
 from rke2_acceptance.records.applylog.state.log_state import LogState
 
 EDITED_NOTE: Final = "its code has changed since its PASS"
+EDITED_NOTES: Final = (EDITED_NOTE,)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +60,12 @@ class GateStatus:
     @property
     def is_edited(self) -> bool:
         """Return whether the verdict counts, although the gate's code has changed since."""
-        return bool(self.is_satisfied and self.record and has_other_code(self.gate, self.record))
+        return bool(
+            self.is_satisfied
+            and not self.caveat
+            and self.record
+            and has_other_code(self.gate, self.record)
+        )
 
     @property
     def note(self) -> str | None:
@@ -133,7 +139,7 @@ class StatusEvaluator:
         return [
             record
             for record in self._current.records.values()
-            if record.verdict is Verdict.FAIL and record.gate in graph.left_out
+            if record.measured_verdict is Verdict.FAIL and record.gate in graph.left_out
             # A failure on a host that a gate had already left did not count before its removal.
             if record.gate not in graph.procedure.removed or _is_on_current_host(record, graph)
         ]
@@ -174,7 +180,9 @@ class StatusEvaluator:
             return GateStatus(gate, node, record, invalid_reason)
         if key not in self._current.records:
             stays_done = self._rules.stays_done_after_restore(gate)
-            counts_as_done = stays_done and not _has_deferred_itself(gate, record)
+            counts_as_done = stays_done and not (
+                record.acceptance or _has_deferred_itself(gate, record)
+            )
             reason = self._explain_predates_restore(counts_as_done)
             return GateStatus(gate, node, record, reason, satisfied and counts_as_done)
         if satisfied and (prerequisite := self._find_failed_prerequisite(gate, record)):
@@ -189,6 +197,8 @@ class StatusEvaluator:
 
     def _build_valid_status(self, gate: Gate, node: str | None, record: GateRecord) -> GateStatus:
         """Return the status for a record that counts, although an adopted one may prove nothing."""
+        if record.acceptance:
+            return GateStatus(gate, node, record, caveat=str(record.acceptance))
         satisfied = record.verdict.satisfies_dependents
         is_not_done = record.adopted and record.verdict is Verdict.DEFERRED
         caveat = (
@@ -346,8 +356,7 @@ class StatusEvaluator:
         if verdict.satisfies_dependents and not gate.is_satisfied_by(
             verdict, adopted=bool(record.adopted)
         ):
-            action = "attested" if verdict is Verdict.ATTESTED else "deferred"
-            return f"does not count: this gate cannot be {action}; run it"
+            return f"does not count: this gate cannot be {verdict.lower()}; run it"
         if verdict.satisfies_dependents and (reason := self._explain_outdated(gate, record)):
             return reason
         unidentified = self._current.unidentified_line

@@ -31,11 +31,15 @@ from rke2_acceptance.records.applylog.health.compact import is_compact
 from rke2_acceptance.records.applylog.health.history import HealthHistory, update_open_results
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.records.applylog.record import (
+    ACCEPTED_FIELD,
+    ACCEPTED_LINES_FIELD,
     API_ONLY_FIELD,
+    Acceptance,
     GateRecord,
     LineKind,
     LogLine,
     dict_or_empty,
+    list_or_empty,
     parse_name_set,
 )
 from rke2_acceptance.records.applylog.restore import OPEN_RESTORE
@@ -68,9 +72,9 @@ class LogExcerpt:
     """The newest lines of a log and the older ones that still matter, without their evidence.
 
     `ValidRecords` keeps the evidence of the current verdicts. The older lines that are kept are the
-    first line, every latch, each gate's last line for each verdict, the last restore, and the steps
-    of runs that were killed, had a failed step or cleaned up after another run. Of the scheduled
-    runs in which nothing changed, only the latest is kept.
+    first line, every latch and acceptance, each gate's last line for each verdict, the last
+    restore, and the steps of runs that were killed, had a failed step or cleaned up after another
+    run. Of the scheduled runs in which nothing changed, only the latest is kept.
     """
 
     max_recent_lines: int | None = MAX_RECENT_LINES  # None keeps every line.
@@ -132,7 +136,8 @@ class LogExcerpt:
         )
         gate_id = str(get_field("gate")) if line.kind is LineKind.GATE else ""
         needs_full_history = gate_id in gates.get_rules(gate_id).full_history_gates
-        if line.seq == 1 or line.kind is LineKind.LATCH or needs_full_history:
+        is_decision = line.kind is LineKind.LATCH or ACCEPTED_LINES_FIELD in line.fields
+        if line.seq == 1 or is_decision or needs_full_history:
             self._retained[line.seq] = ends, [line]
         elif line.kind in {LineKind.GATE, LineKind.CHECK, LineKind.DEVIATION}:
             self._retained[f"{get_field('gate')} {get_field('node')} {get_field('verdict')}"] = (
@@ -276,7 +281,7 @@ class LogState:
         self.excerpt.add_line(line)
         if record:
             self.latest_records[record.key] = record
-            if record.verdict is Verdict.FAIL:
+            if record.measured_verdict is Verdict.FAIL:
                 self.failed_digests[record.key] = record.facts.get(DIGEST_FACT)
             elif record.verdict is Verdict.PASS:
                 self.failed_digests.pop(record.key, None)
@@ -291,8 +296,19 @@ class LogState:
             self.health.add(check)
         elif line.kind is LineKind.STEP and str(line.fields.get("step")).startswith(BEGIN):
             self.health.drills += 1
+        elif line.kind is LineKind.DEVIATION and ACCEPTED_FIELD in line.fields:
+            self._apply_acceptance(line)
         elif line.kind is LineKind.RUN_START:
             self._update_cluster(LoggedCluster.from_fields(line.fields))
+
+    def _apply_acceptance(self, line: LogLine) -> None:
+        """Mark the records that the line names as ACCEPTED, unless they have been replaced."""
+        line_numbers = list_or_empty(line.fields.get(ACCEPTED_LINES_FIELD))
+        for records in (self.current.records, self.historical.records, self.latest_records):
+            for key, record in records.items():
+                if record.seq in line_numbers:
+                    acceptance = Acceptance.from_json(line.fields[ACCEPTED_FIELD], record.verdict)
+                    records[key] = record.with_acceptance(acceptance)
 
     def _update_cluster(self, cluster: LoggedCluster) -> None:
         """Remember the run's cluster, but let no discovery override what an inventory said.

@@ -17,7 +17,7 @@ from rke2_acceptance.cluster.queries.milestones import LOCKING
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.canonical_json import JSON
-from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
+from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, list_hazards
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
     LineKind,
@@ -45,6 +45,8 @@ class ValidRecords:
         self.plan_digests: dict[str, str] = {}  # by gate, the SHA-256 of the plan that it is about
         # By a gate's id, and by its key for each host, the line of its latest change.
         self.change_seqs: dict[str, int] = {}
+        # By key, the faults that nobody can accept, until a complete measurement lacks them.
+        self.hazards: dict[str, list[str]] = {}
         self._reset_cluster_state()
 
     def _reset_cluster_state(self) -> None:
@@ -181,6 +183,7 @@ class ValidRecords:
         self._open_attempts.pop(record.gate, None)
         self.invalidated.pop(record.key, None)
         self.records[record.key] = record
+        self._track_hazards(record)
         self.applied_servers |= parse_name_set(record.facts.get("applied"))
         rules = gates.get_rules(record.gate)
         # A user's gate may run on a machine that has not joined.
@@ -192,6 +195,13 @@ class ValidRecords:
                 self.plan_digests[record.gate] = match[0]
         elif plan_gate := rules.attested_plans.get(record.gate):
             self.plan_digests[record.gate] = self.plan_digests.get(plan_gate, "")
+
+    def _track_hazards(self, record: GateRecord) -> None:
+        """Remember the record's hazards, so that a later inconclusive result cannot hide them."""
+        if not record.measured_verdict.satisfies_dependents and (hazards := list_hazards(record)):
+            self.hazards[record.key] = hazards
+        elif record.measured_verdict is not Verdict.UNKNOWN and "unchecked" not in record.found:
+            self.hazards.pop(record.key, None)
 
 
 def get_line_identity(line: LogLine) -> str | None:
@@ -236,7 +246,11 @@ def _is_retroactive_attestation(record: GateRecord) -> bool:
 
 def was_measured(record: GateRecord | None) -> bool:
     """Return whether the gate actually ran. Release 0.1 logged some that did not as UNKNOWN."""
-    if record is None or record.verdict not in {Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN}:
+    if record is None or record.measured_verdict not in {
+        Verdict.PASS,
+        Verdict.FAIL,
+        Verdict.UNKNOWN,
+    }:
         return False
     return get_finding_codes(record)[0] not in {FindingCode.SKIPPED, FindingCode.NO_RESTORE}
 

@@ -47,7 +47,9 @@ def partition_evidence(record: GateRecord) -> tuple[list[Entry], list[Entry], li
     }
     decisive: list[Entry] = []
     # A drill is explained by its timeline, and many of its requests are meant to fail.
-    if record.verdict in FAILING_VERDICTS and not getattr(find_gate(record.gate), "drill", False):
+    if record.measured_verdict in FAILING_VERDICTS and not getattr(
+        find_gate(record.gate), "drill", False
+    ):
         citations, hosts = (
             list_citations(record),
             {host for finding in get_record_findings(record) for host in finding.where.split(", ")},
@@ -55,7 +57,7 @@ def partition_evidence(record: GateRecord) -> tuple[list[Entry], list[Entry], li
         failed = list(filter(is_failed_entry, latest.values()))
         if EXPLANATIONS in record.facts:
             # The examination's requests follow the gate's own, and many of them are meant to fail.
-            failed = failed[:1] if record.verdict is Verdict.UNKNOWN else []
+            failed = failed[:1] if record.measured_verdict is Verdict.UNKNOWN else []
         # A host that gives the same error to several requests has it shown once.
         cited = {
             (str(entry.get("host")), line): entry
@@ -85,7 +87,7 @@ def list_citations(record: GateRecord) -> list[str]:
     cited = " ".join(
         text
         for finding in get_record_findings(record)[:1]
-        if not finding.cause or record.verdict is Verdict.FAIL
+        if not finding.cause or record.measured_verdict is Verdict.FAIL
         for text in (finding.observed, *finding.details)
     )
     return list(dict.fromkeys(map("".join, _CITATION.findall(re.sub("(`[^`]*)`", r"\1…", cited)))))[

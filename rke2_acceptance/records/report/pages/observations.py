@@ -44,7 +44,8 @@ def list_observed(record: GateRecord) -> list[str]:
         return [statement.text, f"attested by {statement.name}, {statement.at}"]
     # The details of a failure are on its card, and in the row's findings.
     has_card = record.verdict in FAILING_VERDICTS
-    return _limit_lines(
+    decision = [str(record.acceptance)] if record.acceptance else []
+    return decision + _limit_lines(
         line
         for finding in get_record_findings(record)
         for line in (

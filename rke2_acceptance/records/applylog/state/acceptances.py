@@ -1,0 +1,126 @@
+"""Decides from the log whether a person may accept a gate's failure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.common.findings.causes import HAZARDS
+from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.records.applylog.legacy_text import has_interrupted_result
+from rke2_acceptance.records.applylog.record import dict_or_empty
+from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
+from rke2_acceptance.records.applylog.state.valid_records import was_measured
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rke2_acceptance.procedures.model.gate import Gate, Step
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
+    from rke2_acceptance.records.applylog.canonical_json import JSON
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+
+
+class AcceptanceRefusedError(Exception):
+    """A failure cannot be accepted. The message says why, and what to do instead."""
+
+
+def list_records_to_accept(name: str, log: LogState, graph: TaskGraph) -> list[GateRecord]:
+    """Return the failures of a gate such as `D.4`, or that of one node, such as `D.4[NODE]`.
+
+    Raises:
+        AcceptanceRefusedError: There is none, or one of them cannot be accepted.
+    """
+    gate = graph.get_gate(name)
+    for reason in _check_gate(gate, log, graph):
+        raise AcceptanceRefusedError(reason)
+    keys = [key for key in graph.list_keys(gate) if name in {gate.id, key}]
+    records = [log.current.records[key] for key in keys if key in log.current.records]
+    if not records:
+        raise AcceptanceRefusedError("the log has no result of it that counts. Run the gate first.")
+    failures = [record for record in records if not record.verdict.satisfies_dependents]
+    if not failures:
+        verdicts = " and ".join(sorted({record.verdict for record in records}))
+        raise AcceptanceRefusedError(f"it is {verdicts}, expected FAIL or UNKNOWN.")
+    for record in failures:
+        for reason in _check_record(gate, record, log):
+            raise AcceptanceRefusedError(reason)
+    return failures
+
+
+def find_restore_step(graph: TaskGraph) -> Step | None:
+    """Return the phase whose drill restores etcd, if the cluster has one."""
+    gate_id = graph.rules.restore_gate or ""
+    return graph.get_gate(gate_id).phase if gate_id in graph.positions else None
+
+
+def get_plan_digest(facts: Mapping[str, JSON]) -> JSON:
+    """Return the SHA-256 of the saved plan that a gate has read, or None."""
+    return dict_or_empty(facts.get("plan")).get("sha256")
+
+
+def has_recovered(gate: Gate, log: LogState) -> bool:
+    """Return whether the log shows that the cluster has recovered from every run of the drill."""
+    return not log.open_undos and not any(
+        drill.gate == gate.id and drill.made_changes and not drill.is_known_recovered
+        for drill in find_unfinished_drills(log.lines)
+    )
+
+
+def _check_gate(gate: Gate, log: LogState, graph: TaskGraph) -> Iterator[str]:
+    """Yield the reasons why no failure of the gate can be accepted now."""
+    if gate.is_declared:
+        yield "only built-in gates can be. Repair what it reports, or correct your test."
+    if not gate.acceptable:
+        yield "going on after it fails could lose data or expose Secrets. Repair what it reports."
+    if gate.id in graph.left_out:
+        yield f"it does not apply to this cluster ({graph.left_out[gate.id]})."
+    step = find_restore_step(graph)
+    allowed = graph.rules.acceptable_before_restore
+    if (
+        step
+        and gate.phase.position < step.position
+        and gate.id not in allowed
+        and _is_due(step, log, graph)
+    ):
+        yield (
+            f"phase {step.value} is still due. It resets etcd, and starts on no acceptance "
+            f"except those of {join_abbreviated(allowed)}. Repair what the gate reports."
+        )
+
+
+def _is_due(step: Step, log: LogState, graph: TaskGraph) -> bool:
+    """Return whether a drill of the phase is open, and no worker has joined yet."""
+    return not log.current.has_workers and not all(
+        (record := log.historical.records.get(gate.id)) and record.verdict.satisfies_dependents
+        for gate in graph.list_step_gates(step)
+        if gate.drill and not gate.is_declared
+    )
+
+
+def _check_record(gate: Gate, record: GateRecord, log: LogState) -> Iterator[str]:
+    """Yield the reasons why this failure cannot be accepted."""
+    current = log.current
+    for hazard in current.hazards.get(record.key, ()):
+        description = HAZARDS.get(hazard, hazard)
+        yield f"it has found {description}. Repair that, and run the gate again."
+    if has_interrupted_result(record) or (gate.drill and current.find_unfinished_attempt(gate.id)):
+        yield "its last run was interrupted or has not ended. Run the gate to its end first."
+    if not was_measured(record):
+        yield "its test was skipped, so it has no result. Run the gate first."
+    if gate.about_cluster and (record.identity is None or current.unidentified_line):
+        yield "the cluster could not be identified. Run the gate again once a server responds."
+    is_plan = gate.id in log.rules.attested_plans.values()
+    if is_plan and not (
+        get_plan_digest(record.facts)
+        and dict_or_empty(record.facts.get("plan")).get("destroys_nothing") is True
+    ):
+        yield (
+            "the log does not show that the plan was read whole and destroys nothing. "
+            "Correct the plan, and run the gate again."
+        )
+    if gate.drill and not has_recovered(gate, log):
+        yield (
+            "the log does not show that the cluster has recovered. Repair it, and run "
+            f"--gate={log.rules.membership_gate}, which also checks what the drill has left."
+        )

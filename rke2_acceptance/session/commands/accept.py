@@ -1,0 +1,127 @@
+"""`--accept='GATE: REASON'`, which logs a person's decision. It contacts no host."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import build_graph
+from rke2_acceptance.records.applylog.errors import EXIT_LOG_UNWRITABLE, LedgerError
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.record import (
+    ACCEPTED_FIELD,
+    ACCEPTED_LINES_FIELD,
+    Acceptance,
+    LineKind,
+    list_or_empty,
+)
+from rke2_acceptance.records.applylog.state import acceptances
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report import advice, layout
+from rke2_acceptance.records.report.cards import Card, CardStatus, build_advice_rows
+from rke2_acceptance.records.report.findings import summarize_findings
+from rke2_acceptance.records.report.pages.render import write_log_page
+from rke2_acceptance.session import startup, target
+from rke2_acceptance.session.arguments import parsing
+from rke2_acceptance.session.interrupts import SignalHandler
+from rke2_acceptance.session.order.accepted_gates import has_omissions
+from rke2_acceptance.session.output.sanitize import sanitize_output_line
+from rke2_acceptance.session.state import CLUSTER, SIGNAL_HANDLER
+
+if TYPE_CHECKING:
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.session.run import Run
+
+
+def run_accept_command(config: pytest.Config) -> bool:
+    """Accept the named gates' latest failures, or raise `UsageError` and accept none of them."""
+    failures = _find_failures(config)
+    write_line = config.pluginmanager.getplugin("terminalreporter").write_line
+    signals = SignalHandler(write_line)
+    config.stash[SIGNAL_HANDLER] = signals
+    signals.install()
+    with signals.defer_signals("recording the acceptance, stopping after it"):
+        run = startup.start_run(config, [], signals)
+        cards = [_accept(run, record, reason) for record, reason in failures]
+        run.close_log(0)
+        run.close()
+    if run.log_error:
+        pytest.exit(run.log_error, EXIT_LOG_UNWRITABLE)
+    try:
+        log = run.read_log_with_running_drills()
+        step = advice.get_advice(run.gate_statuses.list_statuses(), log)
+        cards[-1].follow_up = build_advice_rows(step)
+        page = write_log_page(run.ledger.folder, log, datetime.now(UTC))
+        cards[-1].follow_up["report"] = [str(page)]
+    except LedgerError as error:
+        run.add_note(str(error))
+    notes = (f"note: {note}" for note in run.notes)
+    rows = (row for card in cards for row in layout.format_card(card, None))
+    for line in (*notes, *rows):
+        write_line(sanitize_output_line(line))
+    return True
+
+
+def _find_failures(config: pytest.Config) -> list[tuple[GateRecord, str]]:
+    """Return each record that the options accept with its reason, or raise `UsageError`."""
+    # The log also supplies the user's own gates, so it is read before the names are looked up.
+    log = target.read_log(config) if target.has_log(config) else LogState()
+    graph = build_graph(config.stash[CLUSTER])
+    failures: dict[str, tuple[GateRecord, str]] = {}
+    for name, reason in map(_parse_acceptance, config.option.rke2_accept):
+        try:
+            records = acceptances.list_records_to_accept(name, log, graph)
+        except acceptances.AcceptanceRefusedError as refusal:
+            raise pytest.UsageError(
+                f"{name} cannot be accepted: {refusal} Nothing was recorded."
+            ) from None
+        for record in records:
+            if record.key in failures:
+                raise pytest.UsageError(f"--accept names {record.key} twice: give it one reason")
+            failures[record.key] = (record, reason)
+    return list(failures.values())
+
+
+def _parse_acceptance(value: str) -> tuple[str, str]:
+    """Return the gate and the reason in `GATE: REASON`, or raise `UsageError`."""
+    name, _, reason = map(str.strip, parsing.clean_option_text(value, "--accept").partition(":"))
+    if not reason or not set(name).isdisjoint(", ="):
+        raise pytest.UsageError("--accept: expected one gate and a reason, as 'GATE: REASON'")
+    parsing.parse_gate_ids([name.partition("[")[0]], "--accept")
+    parsing.reject_placeholder(reason, "--accept", {"reason"})
+    return name, parsing.parse_required_text(reason, "--accept")
+
+
+def _accept(run: Run, record: GateRecord, reason: str) -> Card:
+    """Log the acceptance of a record, and return the card that shows what was accepted."""
+    acceptance = Acceptance(record.verdict, run.operator, reason, datetime.now(UTC))
+    fields = {ACCEPTED_FIELD: acceptance.to_json(), ACCEPTED_LINES_FIELD: [record.seq]}
+    run.write_log(
+        LineKind.DEVIATION, gate=record.gate, node=record.node, deviation=str(acceptance), **fields
+    )
+    headline, details = summarize_findings([record])
+    unchecked = [to_single_line(str(text)) for text in list_or_empty(record.found.get("unchecked"))]
+    if record.verdict is Verdict.UNKNOWN or unchecked:
+        unchecked.append("The gate could not finish, so the rest of its claim was not checked.")
+    else:
+        unchecked.append(
+            "If the gate ended at this failure, the rest of its claim was not checked."
+        )
+    end = "fails again" if has_omissions(record.found) else "finds something else"
+    rows = {
+        "as of": [f"{record.started:%Y-%m-%d %H:%M}Z, line {record.seq} of the log"],
+        "observed": details["observed"],
+        "claim": [to_single_line(record.title or "")],
+        "caution": unchecked,
+        "logged": [str(acceptance)],
+        "effect": [
+            f"The gate blocks nothing until it {end}.",
+            "The Definition of Done stays unmet until it passes.",
+        ],
+    }
+    if digest := acceptances.get_plan_digest(record.facts):
+        rows["effect"].append(f"This covers only the plan with the SHA-256 {digest}.")
+    return Card(CardStatus.ACCEPTED, record.key, headline, rows)

@@ -1,0 +1,98 @@
+"""Applies acceptances to a run: whether one still covers a failure, and what it may not start."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.common.messages.text import has_abbreviated_list
+from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
+from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.state import acceptances
+from rke2_acceptance.records.report.advice import make_command_formatter
+from rke2_acceptance.session.outcomes import decide_verdict
+from rke2_acceptance.session.records import MAX_LOGGED_ITEMS, serialize_failure
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rke2_acceptance.procedures.model.gate import Gate
+    from rke2_acceptance.records.applylog.record import Acceptance, GateRecord
+    from rke2_acceptance.session.outcomes import GateAttempt
+    from rke2_acceptance.session.run_state import RunState
+
+_ADVICE_KEYS: Final = frozenset({"look", "hint_label"})
+
+
+def find_lasting_acceptance(run: RunState, attempt: GateAttempt) -> Acceptance | None:
+    """Return the acceptance that covers the attempt's failure. If one ends here, add a note."""
+    if not attempt.gate.acceptable:
+        return None
+    try:
+        earlier = run.ledger.read().current.get_records(run.identity).get(attempt.key)
+        if earlier is None or earlier.acceptance is None:
+            return None
+        difference = next(_list_differences(run, attempt, earlier), None)
+    except LedgerError as error:
+        run.log_error = str(error)
+        return None
+    if difference:
+        run.add_note(f"the acceptance of {attempt.key} has ended, because {difference}")
+        return None
+    return earlier.acceptance
+
+
+def _list_differences(run: RunState, attempt: GateAttempt, earlier: GateRecord) -> Iterator[str]:
+    """Yield each reason to doubt that the attempt shows the failure that was accepted."""
+    found = serialize_failure(attempt, run.cluster)
+    verdict, _ = decide_verdict(attempt)
+    if attempt.interrupted:
+        yield "the gate was interrupted"
+    if verdict is not earlier.measured_verdict or _list_observations(found) != _list_observations(
+        earlier.found
+    ):
+        yield "its findings have changed"
+    if has_omissions(found) or has_omissions(earlier.found):
+        yield "its findings are too many to be compared in full"
+    if acceptances.get_plan_digest(attempt.facts) != acceptances.get_plan_digest(earlier.facts):
+        yield "it was given for a plan with another SHA-256"
+    if attempt.facts.get(DIGEST_FACT) != earlier.facts.get(DIGEST_FACT):
+        yield "the gate's test was edited"
+    if not run.gate_statuses.get_status(attempt.key).is_satisfied:
+        yield "the accepted verdict no longer counts"
+    if attempt.gate.drill and not acceptances.has_recovered(attempt.gate, run.ledger.read()):
+        yield "the cluster has not recovered"
+
+
+def _list_observations(found: Mapping[str, Any]) -> list[object]:
+    """Return the logged findings without their advice and without the time spent waiting."""
+    findings = (
+        {key: value for key, value in dict_or_empty(entry).items() if key not in _ADVICE_KEYS}
+        for entry in list_or_empty(found.get("findings"))
+    )
+    return [*findings, *(found.get(key) or None for key in ("consequence", "unchecked", "hazards"))]
+
+
+def has_omissions(found: Mapping[str, Any]) -> bool:
+    """Return whether two different failures could have been logged as these same findings."""
+    entries = map(dict_or_empty, list_or_empty(found.get("findings")))
+    lists = [found.get("unchecked"), *(entry.get("rows") for entry in entries)]
+    is_cut = any(len(list_or_empty(items)) >= MAX_LOGGED_ITEMS for items in lists)
+    return is_cut or "more" in found or has_abbreviated_list(str(_list_observations(found)))
+
+
+def find_restore_obstacle(run: RunState, gate: Gate) -> Finding | None:
+    """Return a finding if the gate is part of the restore test, and an acceptance forbids that."""
+    if gate.phase is not acceptances.find_restore_step(run.graph):
+        return None
+    log = run.ledger.read()
+    accepted = {record.gate for record in log.current.records.values() if record.acceptance}
+    if not (gate_ids := sorted(accepted.difference(run.graph.rules.acceptable_before_restore))):
+        return None
+    command = make_command_formatter(log)(f"--gate={','.join(gate_ids)}")
+    return Finding(
+        f"phase {gate.phase.value} resets etcd, and does not start on the acceptance of "
+        f"{', '.join(gate_ids)}",
+        hint=f"repair what was accepted, and check it again:\n{command}",
+    )

@@ -239,7 +239,7 @@ limits:
   lease_age: 60                # [suite] a node with an older Lease is not Ready, whatever its status
   dns_pod_ready: 300           # [runbook D2] kubectl wait --timeout=300s
   dns_utils_ready: 120         # [runbook D2] kubectl wait --timeout=120s
-  connectivity_test: 1800      # [suite] cilium connectivity test as a whole
+  connectivity_test: 5400      # [suite] cilium connectivity test as a whole
   connectivity_end: 60         # [suite] cleanup time for a test that timed out, before it is killed
   hubble_since: 300            # [runbook D2] hubble observe --since 5m
   hubble: 30                   # [suite] one hubble command, including its port-forward to hubble-relay

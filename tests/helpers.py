@@ -240,6 +240,15 @@ def format_taints(taints: Iterable[V1Taint] | None) -> list[str]:
     return [format_taint(taint) for taint in taints or ()]
 
 
+def exclude_replaced_pods(pods: Sequence[V1Pod]) -> list[V1Pod]:
+    """Leave out a workload's evicted and completed pods, unless it has no other pod.
+
+    Kubernetes replaces such a pod at once, but keeps listing it, often for months.
+    """
+    unfinished = [pod for pod in pods if pod.status.phase not in {"Succeeded", "Failed"}]
+    return unfinished or list(pods)
+
+
 def record_pod_nodes(record: Record, name: str, pods: Iterable[V1Pod]) -> None:
     """Record the node of each pod under this name."""
     record(name, get_pod_nodes(pods))

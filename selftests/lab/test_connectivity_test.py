@@ -85,7 +85,7 @@ def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
         (
             ("connectivity-fails", ["check-log-errors"]),
             "FAIL",
-            "nothing else failed, and drops or log",
+            "tests failed (`check-log-errors`",
         ),
         (("connectivity-filtered", None), "FAIL", "ran no test at all"),
         (("connectivity-filtered", ["health"]), "FAIL", "a filter left out tests: `health`"),

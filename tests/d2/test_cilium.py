@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.requests import StreamCommand
     from rke2_acceptance.components.cilium.hubble import Hubble
     from rke2_acceptance.components.cilium.status import CiliumStatus
+    from rke2_acceptance.session.run import Run
 
     Record = Callable[[str, object], None]
 
@@ -71,7 +72,7 @@ def test_cilium_status_is_good_on_every_node(
 
 @gate("D2.connectivity")
 def test_pods_reach_pods_services_and_the_world(
-    sandbox: Sandbox, follow: StreamCommand, record: Record
+    sandbox: Sandbox, follow: StreamCommand, record: Record, run: Run
 ) -> None:
     """Runbook D2: `cilium connectivity test` → all tests pass, incl. cross-node pod-to-pod.
 
@@ -80,13 +81,16 @@ def test_pods_reach_pods_services_and_the_world(
     report = run_connectivity_test(sandbox, follow)
     summary = connectivity.summarize_connectivity_test(report)
     record("connectivity test", summary)
+    remarks = connectivity.describe_earlier_events(report)
+    for remark in remarks:
+        run.add_note(f"D2.connectivity: {remark}")
     require_no_findings(connectivity.check_connectivity_passed(report))
     skipped = sum(result.startswith("skipped") for result in summary["tests"].values())
     record(
         "observed",
         f"`cilium connectivity test` ran {summary.get('tests run')} tests with "
         f"{summary.get('actions')} actions, and none failed. It skipped "
-        f"{format_count(skipped, 'test')}.",
+        f"{format_count(skipped, 'test')}." + "".join(f" {remark}." for remark in remarks),
     )
 
 

@@ -35,6 +35,7 @@ from ..helpers import (
     assert_only_workers_are_labelled,
     client,
     describe_ready_pods,
+    exclude_replaced_pods,
     join_words,
     record_pod_nodes,
 )
@@ -127,6 +128,7 @@ def test_coredns_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Rec
     def check() -> None:
         pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
         record_pod_nodes(record, "pods", pods)
+        pods = exclude_replaced_pods(pods)
         assert pods, f"CoreDNS: no pod in kube-system has the label {selector}"
         assert_pods_ready(pods, "CoreDNS")
         record("observed", describe_ready_pods(pods, "CoreDNS"))
@@ -150,6 +152,7 @@ def test_the_coredns_autoscaler_runs(
     def check() -> None:
         pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
         record_pod_nodes(record, "pods", pods)
+        pods = exclude_replaced_pods(pods)
         assert pods, f"CoreDNS autoscaler: no pod in kube-system has the label {selector}"
         assert_pods_ready(pods, "CoreDNS autoscaler")
         record("observed", describe_ready_pods(pods, "CoreDNS autoscaler"))
@@ -171,6 +174,7 @@ def test_metrics_server_runs(kube: ApiClient, cluster: Cluster, wait: Wait, reco
     def check() -> None:
         pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
         record_pod_nodes(record, "pods", pods)
+        pods = exclude_replaced_pods(pods)
         assert pods, f"metrics-server: no pod in kube-system has the label {selector}"
         assert_pods_ready(pods, "metrics-server")
         record("observed", describe_ready_pods(pods, "metrics-server"))
@@ -195,6 +199,7 @@ def test_two_cilium_operators_run(
     def check() -> None:
         pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
         record_pod_nodes(record, "pods", pods)
+        pods = exclude_replaced_pods(pods)
         assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
         if {pod.spec.node_name for pod in pods} >= {node.name for node in cluster.nodes}:
             # No two operators share a node, so on a single node the second one stays Pending.
@@ -222,6 +227,7 @@ def test_hubble_relay_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record
     def check() -> None:
         pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
         record_pod_nodes(record, "pods", pods)
+        pods = exclude_replaced_pods(pods)
         assert pods, f"Hubble relay: no pod in kube-system has the label {selector}"
         assert_pods_ready(pods, "Hubble relay")
         record("observed", describe_ready_pods(pods, "Hubble relay"))
@@ -245,6 +251,7 @@ def test_one_cilium_agent_runs_on_each_node(
     def check() -> None:
         pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
         record_pod_nodes(record, "pods", pods)
+        pods = exclude_replaced_pods(pods)
         assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
         with soft_assertions() as softly:
             with softly():

@@ -253,8 +253,8 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     """Runbook D2: How long the test pods of D2.dns, D2.sched and D2.netpol may take to start."""
     dns_utils_ready: float = 120.0
     """Runbook D2: How long the busybox pod of D2.dns-utils may take to become Ready."""
-    connectivity_test: float = 1800.0
-    """Suite: The timeout for a whole `cilium connectivity test`."""
+    connectivity_test: float = 5400.0
+    """Suite: The timeout for a whole `cilium connectivity test`, which can take 40 minutes."""
     connectivity_end: float = 60.0
     """Suite: How long `cilium connectivity test` gets to clean up after a timeout, before it is
     killed.

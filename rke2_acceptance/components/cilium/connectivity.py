@@ -14,12 +14,39 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries import commands
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    Level,
+    combine_findings,
+)
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
+from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse, StreamCommand
-from rke2_acceptance.cluster.queries.results import excerpt, require_executed
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    excerpt,
+    require_executed,
+    require_known,
+    value_or_unknown,
+)
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, shorten
+from rke2_acceptance.components.cilium.connectivity_history import (
+    DROP_TEST,
+    LOG_TEST,
+    CiliumHistory,
+    CiliumState,
+    ReportedFailure,
+    check_no_new_drops,
+    check_no_new_log_errors,
+    check_no_new_restarts,
+)
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.components.preconditions.bastion import query_tool_version
+from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -92,8 +119,11 @@ _NO_POLICIES_TEST: Final = "no-policies"
 _OTHER_NODE_POD: Final = "/echo-other-node-"
 """Part of the name of the pod that the test schedules on another node than the clients."""
 
-_HISTORY_DEPENDENT_TESTS: Final = frozenset({"no-unexpected-packet-drops", "check-log-errors"})
-"""Tests that also count earlier drops or log lines (cilium#36771, #30177, #36992)."""
+_EARLIER_EVENTS: Final = {LOG_TEST: "restarts or log lines", DROP_TEST: "dropped packets"}
+"""The tests that also count what happened before they started, and what they count."""
+
+_CLI_VERSIONS_WITHOUT_CIS_SUPPORT: Final = frozenset({"0.18.9", "0.19.0", "0.19.1", "0.19.2"})
+"""These do not apply `--namespace-labels` to cilium-test-ccnp1 and cilium-test-ccnp2."""
 
 _MAX_LISTED_NAMES = 5
 _build_finding = partial(Finding, hint="the whole output is in the evidence")
@@ -141,24 +171,29 @@ class ConnectivityReport:
     warnings: dict[str, None] = field(default_factory=dict)  # used as an ordered set
     last_line: str = ""
     unparsed_failures: int = 0  # failure reports whose counts could not be parsed
+    history_failures: list[ReportedFailure] = field(default_factory=list)
+    # The failed tests that were evaluated again for only the time of this run, and if they passed.
+    reevaluated: dict[str, bool] = field(default_factory=dict)
+    new_problems: Findings = ()  # the restarts, log lines and drops during this run
 
 
 class ConnectivityParser:
     """An incremental parser of the test's output. `progress` describes the current step."""
 
     def __init__(self) -> None:
-        self.progress, self._report, self._in_report = (
-            "is being started",
-            ConnectivityReport(0),
-            False,
-        )
-        self._heading_count = self._unrecognized_failures = 0
+        self.progress = "is being started"
+        self._report = ConnectivityReport(0)
+        self._in_report = False
+        self._heading_count = 0
+        self._unrecognized_failures = 0
+        self._current_test = ""
 
     def feed_line(self, line: str) -> str:
         """Parse one line and return the current progress text. Unknown lines are ignored."""
         # Progress dots are printed without a newline, so they precede the next line.
         if text := _ANSI_ESCAPE.sub("", line).lstrip(". \t").rstrip():
             self._report.last_line = shorten(text, _MAX_LINE_LENGTH)
+            self._collect_history_failure(text)
             if self._parse_report_line(text, self._report):
                 self._in_report = True
             else:
@@ -172,6 +207,23 @@ class ConnectivityParser:
         return replace(
             self._report, rc=rc, unparsed_failures=max(unparsed, self._unrecognized_failures)
         )
+
+    def _collect_history_failure(self, text: str) -> None:
+        """Keep the whole failure messages of the tests that also count earlier events.
+
+        The final report is not enough, because it has only the last message of each action.
+        """
+        failures = self._report.history_failures
+        if match := _TEST.fullmatch(text) or _FAILED_TEST.fullmatch(text):
+            self._current_test = match["name"]
+        elif _REPORT_HEADING.fullmatch(text) or _FAILED.fullmatch(text):
+            self._current_test = ""
+        elif self._current_test not in _EARLIER_EVENTS:
+            return
+        elif match := _FAILED_ACTION.fullmatch(text):
+            failures.append(ReportedFailure(self._current_test, match["what"]))
+        elif failures and failures[-1].test == self._current_test:
+            failures[-1].lines.append(text)
 
     def _parse_report_line(self, text: str, report: ConnectivityReport) -> bool:
         """Add a line of the final report to `report`, and return whether it was such a line."""
@@ -242,11 +294,11 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
 
     The sandbox removes the test's namespaces, whatever the outcome.
     """
-    request, parser, step = (
-        build_connectivity_command(sandbox.cluster),
-        ConnectivityParser(),
-        f"run {TEST_COMMAND}",
-    )
+    request = build_connectivity_command(sandbox.cluster)
+    parser = ConnectivityParser()
+    step = f"run {TEST_COMMAND}"
+    if sandbox.cluster.cis_profile:
+        _require_cli_with_cis_support(sandbox)
     namespaces = Namespaces(sandbox.cluster, sandbox.client).all_namespaces.refresh()
     if names := [
         namespace.name
@@ -257,6 +309,8 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
         details = [f"{excerpt(name)} already exists" for name in names]
         hint = Fix(f"if none is running: kubectl delete namespace {' '.join(names)}")
         raise InconclusiveError(Finding(message, details=details, hint=hint, cause=message))
+    history = CiliumHistory(sandbox.cluster, sandbox.client)
+    before = value_or_unknown(history.state)
     sandbox.adopt_namespaces(TEST_COMMAND, TEST_NAMESPACE_PREFIX, within=request.limit)
     sandbox.log(step, state="sending", host=request.host, command=request.command)
     result = follow(
@@ -269,21 +323,92 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
         sandbox.log(step, state="unknown", host=request.host, why=result.reason)
     else:
         sandbox.log(step, state="done", host=request.host, rc=getattr(result, "rc", None))
+    after = value_or_unknown(history.state)
+    if isinstance(sandbox, DryRunSandbox):
+        with sandbox.planner.only_if(f"{LOG_TEST} fails without quoting a log line"):
+            history.read_logs_since(require_known(before))
     output = require_executed(result)
     for line in output.stderr_text.splitlines():
         parser.feed_line(line)
-    return parser.build_report(output.rc)
+    return discount_earlier_events(parser.build_report(output.rc), before, after, history)
+
+
+def _require_cli_with_cis_support(sandbox: Sandbox) -> None:
+    """Raise `InconclusiveError` if RKE2's CIS profile would reject pods of this CLI's test."""
+    cluster = sandbox.cluster
+    host = cluster.admin_host
+    cilium = commands.get_tool_path(cluster, "cilium")
+    command = f"timeout {cluster.limits.connect:g} {cilium} version --client"
+    tool = run_query(sandbox.client, query_tool_version(cluster, host, "cilium-cli", command))
+    startup = Startup(cluster, sandbox.client)
+    settings = value_or_unknown(lambda: startup.settings(cluster.api_servers[0]))
+    # A configuration of the operator's own may exempt the test's namespaces.
+    if isinstance(settings, Unknown) or settings.values.get("pod-security-admission-config-file"):
+        return
+    if str(tool.version).removeprefix("v") in _CLI_VERSIONS_WITHOUT_CIS_SUPPORT:
+        raise InconclusiveError(
+            Finding(
+                f"not started: cilium-cli {tool.version} cannot pass under the CIS profile",
+                where=host,
+                expected="expected v0.19.3 or newer",
+                details=["Pod Security rejects its pods in the namespaces cilium-test-ccnp*"],
+                hint=Fix(
+                    "install cilium-cli v0.19.3 or newer, and update any pin under `versions:`"
+                ),
+            )
+        )
+
+
+def discount_earlier_events(
+    report: ConnectivityReport,
+    before: CiliumState | Unknown,
+    after: CiliumState | Unknown,
+    history: CiliumHistory,
+) -> ConnectivityReport:
+    """Return the report in which only the restarts, log lines and drops of this run count."""
+    restarts: Findings = ()
+    if not isinstance(before, Unknown) and not isinstance(after, Unknown):
+        restarts = tuple(check_no_new_restarts(before, after))
+
+    def reevaluate(test: str, failures: list[ReportedFailure]) -> Findings:
+        try:
+            start = require_known(before)
+            end = require_known(after)
+            if test == DROP_TEST:
+                return tuple(check_no_new_drops(failures, start, end))
+            return restarts or check_no_new_log_errors(failures, start, history)
+        except InconclusiveError as error:
+            message = f"{test} failed, and it is unknown whether only for earlier events"
+            return (_build_finding(message, details=[str(error)], level=Level.UNKNOWN),)
+
+    problems = restarts
+    reevaluated = {}
+    for test in report.failed:
+        if failures := [failure for failure in report.history_failures if failure.test == test]:
+            findings = reevaluate(test, failures)
+            reevaluated[test] = not findings
+            problems += findings
+    return replace(report, reevaluated=reevaluated, new_problems=problems)
+
+
+def describe_earlier_events(report: ConnectivityReport) -> list[str]:
+    """Return a remark for each test that failed only because of events before this run."""
+    return [
+        f"{test} reported only {_EARLIER_EVENTS[test]} from before the test, which do not count"
+        for test, has_passed in report.reevaluated.items()
+        if has_passed
+    ]
 
 
 def check_connectivity_passed(report: ConnectivityReport) -> Findings:
     """Return findings unless all tests passed, including the runbook's required scenarios."""
     if not report.totals:
         raise InconclusiveError(_describe_missing_report(report))
-    if findings := tuple(_check_test_results(report)):
+    if findings := combine_findings(_check_test_results(report), ()):
         return findings
     if report.unparsed_failures:
         reason = "also reports failures that cannot be parsed"
-    elif report.rc != 0:
+    elif report.rc != 0 and not (report.rc == 1 and report.reevaluated):
         reason = f"reports that all tests passed but exited with status {report.rc}"
     elif not report.scenarios:
         reason = "passed, but does not list the scenarios that it ran"
@@ -301,6 +426,11 @@ def summarize_connectivity_test(report: ConnectivityReport) -> dict[str, Any]:
     if not report.totals:
         verdicts = dict.fromkeys(verdicts, "no report")
     verdicts |= dict.fromkeys(report.failed, "failed")
+    verdicts |= {
+        name: "failed only for earlier events"
+        for name, has_passed in report.reevaluated.items()
+        if has_passed
+    }
     verdicts |= {
         name: f"skipped ({reason.removeprefix('skipped ')})" for name, reason in reasons.items()
     }
@@ -333,19 +463,16 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
     return Finding(f"`{TEST_COMMAND}` {problem}", details=details, hint=hint)
 
 
-def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
+def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
     """Yield findings if tests failed, were filtered out, or ran on a single node only."""
     tests = sum(totals.tests for totals in report.totals)
-    if failed := sum(totals.failed for totals in report.totals):
-        names = format_first_names(map(excerpt, report.failed), _MAX_LISTED_NAMES)
+    yield from report.new_problems
+    if failed := sum(totals.failed for totals in report.totals) - len(report.reevaluated):
+        failed_tests = [name for name in report.failed if name not in report.reevaluated]
+        names = format_first_names(map(excerpt, failed_tests), _MAX_LISTED_NAMES)
         details = [names or "the report does not name them"]
         details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
         hint = "the whole output is in the evidence; for more: cilium sysdump"
-        if report.failed and set(report.failed) <= _HISTORY_DEPENDENT_TESTS:
-            details.append(
-                "nothing else failed, and drops or log lines from before this test count too"
-            )
-            hint = "check their times in the evidence; if they predate the test, run it again"
         yield Finding(f"{failed} of {tests} connectivity tests failed", details=details, hint=hint)
     if not tests:
         message = "the connectivity test ran no test at all: something filters them"

@@ -91,6 +91,7 @@ class CiliumStatusReport(JsonModel, frozen=True, rename="lower"):
     cilium_status: dict[str, Any] | None = None
     cilium_endpoints: dict[str, Any] | None = None
     collection_errors: list[Any] | None = None
+    phase_count: dict[str, dict[str, int] | None] | None = None
 
     @property
     def is_complete(self) -> bool:
@@ -130,6 +131,23 @@ def _separate_collection_errors(status: CiliumStatusReport, *, failed: bool) -> 
             (uncollected if "context canceled" in text else cilium_errors).append(error)
         errors.setdefault(component, {})[pod] = structs.replace(problems, errors=cilium_errors)
     return structs.replace(status, errors=errors, collection_errors=uncollected)
+
+
+def _exclude_replaced_pods(status: CiliumStatusReport) -> CiliumStatusReport:
+    """Remove the errors about failed pods that have been replaced, such as evicted ones.
+
+    The CLI reports an error for every Failed pod, often without a text. If a fully available
+    workload has as many pods with errors as Failed pods, they are therefore the same pods.
+    """
+    errors = dict(status.errors or {})
+    for component, counts in status.pod_counts:
+        by_pod = errors.get(component) or {}
+        phases = (status.phase_count or {}).get(component) or {}
+        pods = {pod for pod, problems in by_pod.items() if pod != component and problems.errors}
+        is_available = counts.desired == counts.ready == counts.available
+        if pods and is_available and len(pods) == phases.get("Failed"):
+            errors[component] = {pod: by_pod[pod] for pod in by_pod if pod not in pods}
+    return structs.replace(status, errors=errors)
 
 
 def iter_error_messages(errors: Iterable[Any]) -> Iterator[str]:
@@ -203,6 +221,7 @@ class CiliumStatus(Observer):
             status = _separate_collection_errors(
                 parse_stdout(output, parse_cilium_status), failed=bool(output.rc)
             )
+            status = _exclude_replaced_pods(status)
             if status.is_complete or any(problems.errors for _, _, problems in status.problems):
                 return status
             message += (

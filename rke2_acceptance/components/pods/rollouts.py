@@ -66,6 +66,7 @@ class Rollouts(Observer):
         versions = {
             match[1]: pod.name
             for pod in pod_list.pods
+            if not pod.finished
             for text in (
                 *pod.images,
                 *(label.value for label in pod.labels if "chart" in label.key),

@@ -216,12 +216,16 @@ def check_no_pods_on_unknown_nodes(
 
 
 def select_pods(pod_list: PodList, component: Component) -> list[Pod]:
-    """Return the kube-system pods that have the component's label."""
-    return [
+    """Return the kube-system pods that have the component's label.
+
+    Evicted and completed pods are left out, unless the component has no other pod.
+    """
+    pods = [
         pod
         for pod in pod_list.pods
         if pod.namespace == SYSTEM_NAMESPACE and component.label in pod.labels
     ]
+    return [pod for pod in pods if not pod.finished] or pods
 
 
 def _build_no_pods_finding(component: Component) -> Finding:

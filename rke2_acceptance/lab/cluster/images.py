@@ -48,7 +48,12 @@ IMAGES = {
         },
         default_command=("sh",),
     ),
-    "cilium": Image(container_programs={"cilium-health": "cilium.tools.run_cilium_health"}),
+    "cilium": Image(
+        container_programs={
+            "cilium-health": "cilium.tools.run_cilium_health",
+            "cilium-dbg": "cilium.history.run_cilium_dbg",
+        }
+    ),
     "json-mock": Image(_SHELL_PROGRAMS),
     "jessie-dnsutils": Image(
         _SHELL_PROGRAMS,

@@ -111,6 +111,18 @@ def mark_pod_lost_in_reboot(pod: KubeObject, now: datetime) -> None:
         mark_containers_waiting(pod, CONTAINER_CREATING, "", now)
 
 
+def count_restart_after_kill(pod: KubeObject, now: datetime) -> bool:
+    """Add a restart to each running container, and return whether the pod has one."""
+    running = [
+        status for status in get_container_statuses(pod) if "running" in status.get("state", {})
+    ]
+    for status in running:
+        status["restartCount"] += 1
+        status["lastState"] = {"terminated": _build_terminated_state(status, 255, "Unknown", now)}
+        status["state"] = {"running": {"startedAt": format_timestamp(now)}}
+    return bool(running)
+
+
 def mark_container_restarted(pod: KubeObject, name: str, now: datetime) -> None:
     """Mark a container as running again and increment its restart count."""
     status = get_container_status(pod, name)

@@ -1,5 +1,6 @@
 """Actions of operators and faults on a host, with their real consequences."""
 
+from rke2_acceptance.lab.cluster import pod_status
 from rke2_acceptance.lab.components.nodes import layers, servers
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import AGENT_UNIT, KEEPALIVED_UNIT, SERVER_UNIT, World
@@ -68,7 +69,15 @@ def run_rke2_killall(world: World, host: Host, data_dir: str | None = None) -> N
             stop_unit(world, host, name)
     if data_dir in (None, host.data_dir):
         host.processes -= servers.STATIC_POD_PROCESSES
+        _count_container_restarts(world, host)
     world.timeline.notify_watchers()
+
+
+def _count_container_restarts(world: World, host: Host) -> None:
+    """Give the host's running containers the restart that their kubelet is going to report."""
+    for pod in world.objects.select("Pod", node_name=host.name):
+        if pod_status.count_restart_after_kill(pod, world.now()):
+            world.objects.put(pod)
 
 
 def stop_processes(host: Host, *names: str) -> None:

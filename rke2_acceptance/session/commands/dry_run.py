@@ -315,6 +315,7 @@ class _PlanBuilder:
             "applied_before": frozenset(),
             "current_verdicts": {},
             "statement": NotQueried,
+            "run": NotQueried(),
             "defer": _reject_deferral,
             "recorded_facts": lambda *_gates: [],
             "sandbox": DryRunSandbox(cluster, client, gate.id),

@@ -55,8 +55,11 @@ def test_success():
             "2 of 75 connectivity tests failed (`client-egress`",
         ),
         (failing("a", "b", "c", "d", "e", "f", "g"), "`e` and 2 more"),
-        (failing("check-log-errors"), "nothing else failed, and drops or log lines from before"),
-        (failing("no-unexpected-packet-drops", "check-log-errors"), "run it again"),
+        (failing("check-log-errors"), "1 of 75 connectivity tests failed"),
+        (
+            failing("no-unexpected-packet-drops", "check-log-errors"),
+            "2 of 75 connectivity tests failed",
+        ),
         (failing("no-unexpected-packet-drops", "health"), "the whole output is in the evidence"),
         (replace(failing("x"), rc=0), "1 of 75 connectivity tests failed"),
         (replace(failing("x"), failed=()), "the report does not name them"),

@@ -193,6 +193,10 @@ class _CiliumStatus:
             )
             if phase == "Pending":
                 self.problems.append(("Warnings", name, pod["metadata"]["name"], "pod is pending"))
+            elif phase == "Failed":
+                reason = " - ".join(pod["status"].get(key, "") for key in ("reason", "message"))
+                text = f"pod has failed: {reason}"
+                self.problems.append(("Errors", name, pod["metadata"]["name"], text))
 
     def _collect_agent_status(self, world: World, pod: KubeObject) -> None:
         """Record a subset of what `cilium-dbg status` reports in this agent pod."""

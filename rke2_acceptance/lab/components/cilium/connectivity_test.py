@@ -10,6 +10,7 @@ from rke2_acceptance.lab.api import writes as apiwrites
 from rke2_acceptance.lab.api.objects import ObjectStore, find_resource_type
 from rke2_acceptance.lab.api.protocol import RequestTarget
 from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
+from rke2_acceptance.lab.components.cilium import history
 from rke2_acceptance.lab.components.cilium.cilium import iterate_cilium_pods
 from rke2_acceptance.lab.components.cilium.traffic import CONNECTIVITY_TESTS
 from rke2_acceptance.lab.components.nodes import taints
@@ -31,10 +32,9 @@ _IMAGE_OPTION_NAMES = (
 _CURL_FAILURE_MESSAGE = (
     'command "curl --silent --fail --show-error" failed: command terminated with exit code 28'
 )
-_FAILURE_MESSAGES = {
-    "no-unexpected-packet-drops": "Found unexpected packet drops",
-    "check-log-errors": "Found 1 logs in kube-system/cilium matching list of errors that must be "
-    "investigated",
+_HISTORY_CHECKS = {
+    "no-unexpected-packet-drops": history.check_drop_counters,
+    "check-log-errors": history.check_logs_and_restarts,
 }
 _SIGKILL_EXIT_CODE = 137
 
@@ -74,7 +74,7 @@ class _ConnectivityTestRun:
         self._is_single_node = self._faults.is_single_node or len(self._nodes) == 1
         # The name and address of the pod of each deployment.
         self._pods: dict[str, tuple[str, str]] = {}
-        self._failures: dict[str, str] = {}
+        self._failures: dict[str, list[str]] = {}
         self._test_count = self._action_count = self._skipped_scenario_count = 0
 
     async def deploy(self, options: ParsedOptions) -> None:
@@ -155,6 +155,7 @@ class _ConnectivityTestRun:
         )
         self._print(f"{_INFO_ICON} Cilium version: {next(images, 'unknown').rpartition(':v')[2]}")
         self._print(f"🏃[{_TEST_NAMESPACE}] Running {len(CONNECTIVITY_TESTS)} tests ...")
+        history.apply_faults_during_test(self._call.world)
         for number, name in enumerate(CONNECTIVITY_TESTS, 1):
             title = f"[{name}] [{number}/{len(CONNECTIVITY_TESTS)}]"
             if reason := self._faults.get_skip_reason(name, is_single_node=self._is_single_node):
@@ -177,22 +178,34 @@ class _ConnectivityTestRun:
                 self._print_verbose(f"  [-] Skipping Scenario [{name}/{scenario}]")
                 continue
             self._print_verbose(f"  [-] Scenario [{name}/{scenario}]")
-            for action in self._list_actions(scenario):
+            for action, messages in self._perform_actions(name, scenario).items():
                 self._action_count += 1
-                self._print_verbose(f"  [.] Action [{name}/{scenario}:{action}]")
+                label = f"{name}/{scenario}:{action}"
+                self._print_verbose(f"  [.] Action [{label}]")
                 if self._faults.retries_one_action and self._action_count == 3:
                     self._print_verbose("  ❌ command failed, retrying (1/3): exit code 28")
                     self._print_verbose(
                         "  🟥 curl: (28) Connection timed out after 2002 milliseconds"
                     )
-                if name in self._faults.failing_tests and name not in self._failures:
-                    reason = _FAILURE_MESSAGES.get(name, _CURL_FAILURE_MESSAGE)
-                    self._failures[name] = f"{name}/{scenario}:{action}: {reason}"
-                    self._print(f"  ❌ {reason}")
+                for message in messages:
+                    self._print(f"  ❌ {message}")
+                if messages:
+                    # The report repeats only the last message of an action.
+                    self._failures.setdefault(name, []).append(f"{label}: {messages[-1]}")
         if not self._verbose_output:
             self._print("." * 12)
         hangs = name == self._faults.hanging_test
         await asyncio.sleep(math.inf if hangs else self._call.world.delays.connectivity_test)
+
+    def _perform_actions(self, test: str, scenario: str) -> dict[str, list[str]]:
+        """Return the failure messages of each of the scenario's actions, by its label."""
+        if test in _HISTORY_CHECKS:
+            return _HISTORY_CHECKS[test](self._call.world)
+        actions = self._list_actions(scenario)
+        messages: dict[str, list[str]] = {action: [] for action in actions}
+        if test in self._faults.failing_tests and test not in self._failures:
+            messages[actions[0]].append(_CURL_FAILURE_MESSAGE)
+        return messages
 
     def _list_actions(self, scenario: str) -> list[str]:
         """Return the label of each action that the scenario performs."""
@@ -228,11 +241,12 @@ class _ConnectivityTestRun:
             )
         else:
             self._print(f"\n📋 Test Report [{_TEST_NAMESPACE}]")
+            failed_actions = sum(map(len, self._failures.values()))
             self._print(
-                f"❌ {failed}/{tests} tests failed ({failed}/{actions} actions), {skipped}:"
+                f"❌ {failed}/{tests} tests failed ({failed_actions}/{actions} actions), {skipped}:"
             )
-            for name, line in self._failures.items():
-                self._print(f"Test [{name}]:\n  🟥 {line}")
+            for name, lines in self._failures.items():
+                self._print(f"Test [{name}]:" + "".join(f"\n  🟥 {line}" for line in lines))
             raise _ConnectivityTestError(f"[{_TEST_NAMESPACE}] {failed} tests failed")
 
     def _print_verbose(self, text: str) -> None:

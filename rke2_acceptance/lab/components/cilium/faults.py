@@ -258,6 +258,12 @@ def inject_connectivity_fails(world: World, tests: list[str]) -> None:
     world.connectivity.failing_tests |= set(_validate_test_names(tests))
 
 
+@fault("connectivity-restart", "a Cilium agent restarts during the connectivity test")
+def inject_connectivity_restart(world: World) -> None:
+    """Restart an agent's container once the tests have started. All traffic still passes."""
+    world.connectivity.restarts_agent = True
+
+
 @fault("connectivity-skips", "these connectivity tests are skipped by condition")
 def inject_connectivity_skips(world: World, tests: list[str]) -> None:
     """Skip these tests, as if a feature that they need were missing."""

@@ -4,7 +4,7 @@ The names of tests and scenarios come from cilium-cli v0.19 (cilium/cilium,
 cilium-cli/connectivity).
 """
 
-from collections import deque
+from collections import Counter, deque
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
@@ -23,7 +23,6 @@ _HOST_AND_WORLD_SCENARIOS = (
 )
 # The tests in order, with their scenarios. A test without scenarios does not apply to this cluster.
 CONNECTIVITY_TESTS: dict[str, tuple[str, ...]] = {
-    "no-unexpected-packet-drops": ("no-unexpected-packet-drops",),
     "no-policies": (*_IN_CLUSTER_SCENARIOS, *_HOST_AND_WORLD_SCENARIOS),
     "no-policies-from-outside": (),
     "no-policies-extra": ("pod-to-remote-nodeport", "pod-to-local-nodeport"),
@@ -48,6 +47,7 @@ CONNECTIVITY_TESTS: dict[str, tuple[str, ...]] = {
     "to-fqdns": ("pod-to-world", "pod-to-world-2"),
     "bgp-control-plane": (),
     "host-firewall-ingress": (),
+    "no-unexpected-packet-drops": ("no-unexpected-packet-drops",),
     "check-log-errors": ("no-errors-in-logs",),
 }
 
@@ -81,6 +81,8 @@ class FlowState:
     frozen_since: datetime | None = None
     # Whether the agents retain no flows.
     empty: bool = False
+    # The number of packets that each node's agent has dropped for a reason other than a policy.
+    unexpected_drops: Counter[str] = field(default_factory=Counter)
 
     def record(
         self,
@@ -115,6 +117,8 @@ class ConnectivityFaults:
     uses_old_report_format: bool = False
     # Whether one action fails at first and passes when it is retried.
     retries_one_action: bool = False
+    # Whether an agent restarts while the tests run.
+    restarts_agent: bool = False
 
     def get_skip_reason(self, test: str, *, is_single_node: bool) -> str:
         """Return the reason why the test is skipped, or an empty string if it runs."""

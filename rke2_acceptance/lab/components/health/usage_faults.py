@@ -56,6 +56,13 @@ def inject_past_warnings(world: World, days: int = 9) -> None:
         world.containers.get_or_create(world, pod, "cilium-agent").append_log_line(line, time)
 
 
+@fault("past-drops", "every Cilium agent has dropped some packets for an unexpected reason")
+def inject_past_drops(world: World, packets: int = 17) -> None:
+    """Raise the counter that the connectivity test expects to be zero."""
+    for machine in world.layout.nodes:
+        world.flows.unexpected_drops[machine.name] += packets
+
+
 @fault("past-rollouts", "every Deployment has an old ReplicaSet without replicas")
 def inject_past_rollouts(world: World) -> None:
     """Add the ReplicaSet of an earlier revision to each Deployment."""

@@ -1,0 +1,270 @@
+"""Separates what happened during Cilium's connectivity test from what happened before it.
+
+Two of its tests look at the whole life of Cilium's pods. `check-log-errors` fails for any restart
+and for any warning that is still in a log, and `no-unexpected-packet-drops` reads counters that
+start with the agent. The suite therefore compares the cluster before and after the test. See
+cilium-cli/connectivity/tests/errors.go in cilium/cilium.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.inventory.cluster import Label
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.host.clocks import build_clock_request, read_clock_skew
+from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
+from rke2_acceptance.cluster.queries.kube.pod_logs import LogSource, PodLogs, list_log_sources
+from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
+from rke2_acceptance.cluster.queries.kube.pods import parse_pods
+from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
+from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, require_known
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_count, sanitize
+from rke2_acceptance.components.cilium.agents import AGENT_LOGS
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    CILIUM_OPERATOR,
+    HUBBLE_RELAY,
+    SYSTEM_NAMESPACE,
+)
+from rke2_acceptance.drills.placeholders import make_placeholder
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
+    from rke2_acceptance.cluster.queries.kube.pods import Pod
+
+LOG_TEST: Final = "check-log-errors"
+DROP_TEST: Final = "no-unexpected-packet-drops"
+
+_MAX_NAME_LENGTH: Final = 253
+_MAX_QUOTED_LINES: Final = 3
+_CILIUM_LABELS: Final = frozenset(
+    {
+        Label("app.kubernetes.io/part-of", "cilium"),
+        CILIUM_AGENT.label,
+        CILIUM_OPERATOR.label,
+        HUBBLE_RELAY.label,
+        Label("k8s-app", "cilium-envoy"),
+        Label("k8s-app", "hubble-ui"),
+    }
+)
+# The operator restarts whenever it loses its lease, which the CLI tolerates too.
+_OPERATOR_CONTAINER: Final = "cilium-operator"
+_DROP_METRIC: Final = "cilium_drop_count_total"
+_POLICY_DROP_PREFIX: Final = "Policy denied"
+
+# The agent writes RFC 3339, and Envoy writes `[2026-08-30 03:37:00.123]` in UTC.
+_TIMESTAMP = re.compile(
+    r'(?:^\[?|\btime="?)(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?)'
+)
+_LOG_LINE = re.compile(r"\(\d+ occurrences\)$|\blevel=\w")
+_ENVOY_ERROR = re.compile(r"\[(?:error|critical)\]")
+_DROP_REASON = re.compile(r'"reason": ?"([^"]+)"')
+_FOUND_LOGS = re.compile(r"Found (?P<count>\d{1,6}) logs")
+_RESTART_COUNT = re.compile(r"Non-zero \(\d+\) restart count")
+_PREVIOUS_CONTAINER = re.compile(r"from before pod restart|previous terminated container")
+
+
+@dataclass(slots=True)
+class ReportedFailure:
+    """A failure message of one of the two tests, with the lines that follow it."""
+
+    test: str
+    message: str
+    lines: list[str] = field(default_factory=list)
+
+    @property
+    def quoted_log_lines(self) -> list[str]:
+        """Return the log lines that it quotes. Each is the latest one with its message."""
+        return [line for line in (self.message, *self.lines) if _LOG_LINE.search(line)]
+
+
+@dataclass(frozen=True, slots=True)
+class CiliumState:
+    """Cilium's unfinished pods and its counters at one moment.
+
+    Attributes:
+        time: That moment, by the clock of a server.
+        drops: The number of packets that each agent has dropped, by its node and by the reason.
+    """
+
+    time: datetime | Unknown
+    pods: tuple[Pod, ...]
+    drops: dict[str, Counter[str] | Unknown]
+
+
+class _Metric(JsonModel, frozen=True):
+    name: str = ""
+    labels: dict[str, str] | None = None
+    value: float = 0
+
+
+def parse_drop_counts(text: str) -> Counter[str]:
+    """Return the dropped packets by reason, from `cilium-dbg metrics list -o json`."""
+    counts = Counter[str]()
+    # Go prints an empty list as `null`.
+    for metric in () if text.strip() == "null" else as_json(list[_Metric])(text):
+        if metric.name == _DROP_METRIC and metric.labels:
+            counts[metric.labels.get("reason", "")] += int(metric.value)
+    return counts
+
+
+class CiliumHistory(Observer):
+    """Queries of what Cilium's pods have accumulated since they started."""
+
+    @query
+    def state(self) -> Query[CiliumState]:
+        """Return the current restart counts and drop counters."""
+        request = objects.build_list_request(self.cluster, PodObject.path_in(SYSTEM_NAMESPACE))
+        time, response = yield Uncached((or_unknown(self._query_time()), request))
+        all_pods = self.or_placeholder(
+            lambda: objects.parse_response(response, parse_pods).pods, ()
+        )
+        pods = tuple(
+            pod for pod in all_pods if _CILIUM_LABELS.intersection(pod.labels) and not pod.finished
+        )
+        agents = self.or_placeholder(
+            lambda: {pod.node: pod.name for pod in pods if CILIUM_AGENT.label in pod.labels},
+            {"<node>": "<each agent>"},
+        )
+        drops = yield Uncached(
+            {node: or_unknown(self._query_drops(pod)) for node, pod in agents.items()}
+        )
+        return CiliumState(time, pods, drops)
+
+    def _query_time(self) -> Query[datetime]:
+        """Return the time by a server's clock, because the workstation's clock may differ."""
+        result = yield build_clock_request(self.cluster, self.cluster.api_servers[0].name)
+        skew = read_clock_skew(result)
+        time: datetime = result.at + timedelta(seconds=skew.ahead)
+        # Older agents log whole seconds.
+        return time.replace(microsecond=0)
+
+    def _query_drops(self, pod: str) -> Query[Counter[str]]:
+        """Return the packets that the agent in this pod has dropped, by reason."""
+        agent = ExecTarget(SYSTEM_NAMESPACE, pod, "cilium-agent")
+        argv = ("cilium-dbg", "metrics", "list", "-p", _DROP_METRIC, "-o", "json")
+        result = yield agent.build_request(*argv, timeout=self.cluster.limits.kubectl)
+        output = read_exec_output(result)
+        try:
+            return parse_drop_counts(output.stdout)
+        except ParseError:
+            message = f"the drop counters of {excerpt(pod)} could not be read"
+            details = [excerpt(output.stderr or output.stdout)]
+            finding = Finding(message, details=details, hint=Diagnose(AGENT_LOGS))
+            raise InconclusiveError(finding) from None
+
+    def read_logs_since(self, state: CiliumState) -> tuple[PodLog, ...]:
+        """Return what the containers have logged since that moment."""
+        sources = self.or_placeholder(
+            lambda: [
+                LogSource(pod.namespace, pod.name, container.name, restarted=False)
+                for pod in state.pods
+                for container in pod.containers
+            ],
+            [
+                LogSource(
+                    SYSTEM_NAMESPACE,
+                    make_placeholder("cilium-pod"),
+                    make_placeholder("container"),
+                    restarted=False,
+                )
+            ],
+        )
+        since = f"{require_known(state.time):%Y-%m-%dT%H:%M:%SZ}"
+        return self.observer_for(PodLogs).logs_since(sources, since)
+
+
+def check_no_new_restarts(before: CiliumState, after: CiliumState) -> Iterator[Finding]:
+    """Yield a finding for each container that restarted, and for each agent that was replaced."""
+    for source in list_log_sources(after.pods, before.pods):
+        if source.recently_restarted and source.container != _OPERATOR_CONTAINER:
+            pod = sanitize(source.pod, _MAX_NAME_LENGTH)
+            container = sanitize(source.container, _MAX_NAME_LENGTH)
+            yield Finding(
+                f"{container} in {pod} restarted during the connectivity test",
+                hint=Diagnose(
+                    f"kubectl -n {SYSTEM_NAMESPACE} logs {pod} -c {container} --previous"
+                ),
+            )
+    remaining = {pod.uid for pod in after.pods}
+    for agent in before.pods:
+        if CILIUM_AGENT.label in agent.labels and agent.uid not in remaining:
+            yield Finding(
+                f"the Cilium agent {excerpt(agent.name)} ended during the connectivity test",
+                hint=Diagnose(CILIUM_AGENT.hint),
+            )
+
+
+def check_no_new_drops(
+    failures: Sequence[ReportedFailure], before: CiliumState, after: CiliumState
+) -> Iterator[Finding]:
+    """Yield a finding for each counter that the CLI objects to, and that grew during the test.
+
+    If the CLI names no reason, every counter counts except those of the test's own policies.
+    """
+    text = "\n".join(line for failure in failures for line in (failure.message, *failure.lines))
+    reasons = set(_DROP_REASON.findall(text))
+    for node, counts in after.drops.items():
+        earlier_counts = require_known(before.drops.get(node, Counter()))
+        for reason, count in (require_known(counts) - earlier_counts).items():
+            is_unexpected = (
+                reason in reasons if reasons else not reason.startswith(_POLICY_DROP_PREFIX)
+            )
+            if is_unexpected:
+                yield Finding(
+                    f"Cilium dropped {format_count(count, 'packet')} during the connectivity test",
+                    where=sanitize(node, _MAX_NAME_LENGTH),
+                    details=[f"the reason is {excerpt(reason)}"],
+                    hint="the counters are in the evidence; for more: cilium sysdump",
+                )
+
+
+def check_no_new_log_errors(
+    failures: Sequence[ReportedFailure], before: CiliumState, history: CiliumHistory
+) -> Findings:
+    """Return a finding unless every log line that the CLI objects to is older than the test.
+
+    Restarts and the logs of earlier containers are left to `check_no_new_restarts`. If the CLI
+    failed for another reason, such as the missing log of an evicted pod, the logs are read here.
+    """
+    lines = []
+    is_explained = True
+    for failure in failures:
+        if _PREVIOUS_CONTAINER.search(failure.message):
+            continue
+        quoted = failure.quoted_log_lines
+        announced = _FOUND_LOGS.search(failure.message)
+        if announced and int(announced["count"]) > len(quoted):
+            lines.append(failure.message)
+        elif quoted:
+            lines += [line for line in quoted if not _is_older(line, require_known(before.time))]
+        elif not _RESTART_COUNT.search(failure.message):
+            is_explained = False
+    if not lines and not is_explained:
+        logged = (entry.line for log in history.read_logs_since(before) for entry in log.entries)
+        lines = [line.text for line in logged if line.is_error or _ENVOY_ERROR.search(line.text)]
+    if not lines:
+        return ()
+    details = [excerpt(line) for line in list(dict.fromkeys(lines))[:_MAX_QUOTED_LINES]]
+    message = "Cilium logged errors or warnings that are not dated before the connectivity test"
+    return (Finding(message, details=details, hint=Diagnose(f"{AGENT_LOGS} --prefix --tail=200")),)
+
+
+def _is_older(line: str, start: datetime) -> bool:
+    """Return whether a log line has a timestamp before `start`."""
+    match = _TIMESTAMP.search(line)
+    try:
+        time = datetime.fromisoformat(match[1] if match else "")
+    except ValueError:
+        return False
+    return time.replace(tzinfo=time.tzinfo or UTC) < start

@@ -41,3 +41,5 @@ objects:
         phase: Succeeded
         containerStatuses:
           - {name: debugger, ready: false, state: {terminated: {reason: Completed, exitCode: 0, finishedAt: now-40d}}}
+  # The runbook has `cilium connectivity test` run by hand, which leaves its namespace behind.
+  - {kind: Namespace, name: cilium-test-1, merge: {metadata: {creationTimestamp: now-119d}, status: {phase: Active}}}

@@ -84,6 +84,11 @@ def test_pods_reach_pods_services_and_the_world(
     remarks = connectivity.describe_earlier_events(report)
     for remark in remarks:
         run.add_note(f"D2.connectivity: {remark}")
+    if report.old_namespaces:
+        run.add_note(
+            "an earlier connectivity test left pods behind that can fail a drain; remove them: "
+            f"kubectl delete namespace {' '.join(report.old_namespaces)}"
+        )
     require_no_findings(connectivity.check_connectivity_passed(report))
     skipped = sum(result.startswith("skipped") for result in summary["tests"].values())
     record(

@@ -90,23 +90,25 @@ def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record
     namespace = cluster.names.get("argocd_namespace", "argocd")
     pods = client.CoreV1Api(kube).list_namespaced_pod(namespace).items
     record_pod_states(record, pods)
-    unfinished = [pod for pod in pods if pod.status.phase not in {"Succeeded", "Failed"}]
-    names = [(pod.metadata.labels or {}).get("app.kubernetes.io/name", "") for pod in unfinished]
+    # The namespace may also have more replicas, add-ons and the pods of Jobs, such as hooks.
+    long_running = []
+    components = set()
+    for pod in pods:
+        owners = {owner.kind for owner in pod.metadata.owner_references or []}
+        name = (pod.metadata.labels or {}).get("app.kubernetes.io/name", "a pod")
+        if pod.status.phase not in {"Succeeded", "Failed"} and "Job" not in owners:
+            long_running.append((name, pod))
+            components |= {(name, kind) for kind in owners}
 
     with soft_assertions() as softly:
         for name, kind in owner_kinds.items():
             workload = "statefulset" if kind == "StatefulSet" else "deployment"
             with softly(hint=Diagnose(f"kubectl -n {namespace} describe {workload} {name}")):
-                assert names.count(name) == 1, f"{name} has {names.count(name)} pods, expected 1"
-        for pod, name in zip(unfinished, names, strict=True):
-            owners = [owner.kind for owner in pod.metadata.owner_references or []]
+                assert (name, kind) in components, f"{name} has 0 pods, expected 1"
+        for name, pod in long_running:
             with softly(pod.metadata.name, Diagnose(f"kubectl -n {namespace} get pods -o wide")):
-                assert name in owner_kinds, "it is not one of Argo CD's seven pods"
-                assert owner_kinds[name] in owners, (
-                    f"its owners are {owners}, expected a {owner_kinds[name]}"
-                )
                 assert_pods_ready([pod], name)
-    record("observed", describe_ready_pods(unfinished, "Argo CD"))
+    record("observed", describe_ready_pods([pod for _, pod in long_running], "Argo CD"))
 
 
 @gate("G.2")

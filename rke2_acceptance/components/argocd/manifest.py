@@ -45,6 +45,7 @@ class ManifestSplit:
     rest: int
 
 
+_RUNBOOK_VERSION: Final = "3.4.8"
 EXPECTED_SPLIT: Final = ManifestSplit(large_crd=1, rest=58)
 """The document counts of the pinned manifest (runbook, phase G, install)."""
 
@@ -146,14 +147,18 @@ def check_argocd_manifest(pinned: Manifest | None, cluster: Cluster) -> Findings
         findings.append(
             build_finding(f"{manifest} does not have the recorded SHA-256", details=details)
         )
-    if pinned.split != EXPECTED_SPLIT:
+    expected = EXPECTED_SPLIT
+    if get_pinned_argocd_version(cluster).removeprefix("v") != _RUNBOOK_VERSION:
+        # Another release has another number of documents, which its SHA-256 already covers.
+        expected = ManifestSplit(EXPECTED_SPLIT.large_crd, pinned.split.rest)
+    if pinned.split != expected:
         split_message = (
             f"{manifest} splits into {pinned.split.large_crd} and {pinned.split.rest} documents"
         )
         findings.append(
             build_finding(
                 split_message,
-                expected=f"expected {EXPECTED_SPLIT.large_crd} and {EXPECTED_SPLIT.rest}",
+                expected=f"expected {expected.large_crd} and {expected.rest}",
             )
         )
     return combine_findings(findings, unknown)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -46,6 +47,7 @@ from rke2_acceptance.components.cilium.connectivity_history import (
 )
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.preconditions.bastion import query_tool_version
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 
 if TYPE_CHECKING:
@@ -56,6 +58,7 @@ if TYPE_CHECKING:
 
 _MAX_FAILED_ACTIONS: Final = 50
 _MAX_LINE_LENGTH: Final = 300
+_MIN_AGE_OF_FINISHED_TEST: Final = timedelta(hours=3)
 
 _ANSI_ESCAPE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|[@-_])")
 _NAMESPACE = r"\[(?P<space>[^\]\s]+)\] ?"
@@ -175,6 +178,7 @@ class ConnectivityReport:
     # The failed tests that were evaluated again for only the time of this run, and if they passed.
     reevaluated: dict[str, bool] = field(default_factory=dict)
     new_problems: Findings = ()  # the restarts, log lines and drops during this run
+    old_namespaces: tuple[str, ...] = ()  # those of an earlier test, which this run used again
 
 
 class ConnectivityParser:
@@ -292,23 +296,14 @@ def build_connectivity_command(cluster: Cluster) -> HostCommand:
 def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> ConnectivityReport:
     """Run the connectivity test and return its report.
 
-    The sandbox removes the test's namespaces, whatever the outcome.
+    The sandbox removes the namespaces that the test creates, whatever the outcome.
     """
     request = build_connectivity_command(sandbox.cluster)
     parser = ConnectivityParser()
     step = f"run {TEST_COMMAND}"
     if sandbox.cluster.cis_profile:
         _require_cli_with_cis_support(sandbox)
-    namespaces = Namespaces(sandbox.cluster, sandbox.client).all_namespaces.refresh()
-    if names := [
-        namespace.name
-        for namespace in namespaces
-        if namespace.name.startswith(TEST_NAMESPACE_PREFIX)
-    ]:
-        message = "not started: another connectivity test is running, or left its policies behind"
-        details = [f"{excerpt(name)} already exists" for name in names]
-        hint = Fix(f"if none is running: kubectl delete namespace {' '.join(names)}")
-        raise InconclusiveError(Finding(message, details=details, hint=hint, cause=message))
+    old_namespaces = _require_no_other_test(sandbox)
     history = CiliumHistory(sandbox.cluster, sandbox.client)
     before = value_or_unknown(history.state)
     sandbox.adopt_namespaces(TEST_COMMAND, TEST_NAMESPACE_PREFIX, within=request.limit)
@@ -330,7 +325,34 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
     output = require_executed(result)
     for line in output.stderr_text.splitlines():
         parser.feed_line(line)
-    return discount_earlier_events(parser.build_report(output.rc), before, after, history)
+    report = replace(parser.build_report(output.rc), old_namespaces=old_namespaces)
+    return discount_earlier_events(report, before, after, history)
+
+
+def _require_no_other_test(sandbox: Sandbox) -> tuple[str, ...]:
+    """Return the namespaces that a finished test has left, which the CLI will use again.
+
+    Raises:
+        InconclusiveError: Another test may be running, or its policies would fail this one.
+    """
+    cluster = sandbox.cluster
+    existing = Namespaces(cluster, sandbox.client).all_namespaces.refresh()
+    namespaces = [item for item in existing if item.name.startswith(TEST_NAMESPACE_PREFIX)]
+    names = tuple(namespace.name for namespace in namespaces)
+    history = CiliumHistory(cluster, sandbox.client)
+    if isinstance(sandbox, DryRunSandbox):
+        with sandbox.planner.only_if(f"there is an old namespace {TEST_NAMESPACE_PREFIX}*"):
+            history.has_policies([make_placeholder("namespace")])
+    cutoff = datetime.now(UTC) - _MIN_AGE_OF_FINISHED_TEST
+    are_old = all(
+        item.created and item.created < cutoff and not item.terminating for item in namespaces
+    )
+    if not names or (are_old and value_or_unknown(lambda: history.has_policies(names)) is False):
+        return names
+    message = "not started: another connectivity test is running, or left its policies behind"
+    details = [f"{excerpt(name)} already exists" for name in names]
+    hint = Fix(f"if none is running: kubectl delete namespace {' '.join(names)}")
+    raise InconclusiveError(Finding(message, details=details, hint=hint, cause=message))
 
 
 def _require_cli_with_cis_support(sandbox: Sandbox) -> None:

@@ -12,7 +12,7 @@ import re
 from collections import Counter
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Label
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
@@ -61,6 +61,10 @@ _CILIUM_LABELS: Final = frozenset(
 _OPERATOR_CONTAINER: Final = "cilium-operator"
 _DROP_METRIC: Final = "cilium_drop_count_total"
 _POLICY_DROP_PREFIX: Final = "Policy denied"
+_POLICY_PATHS: Final = (
+    "/apis/networking.k8s.io/v1/namespaces/{}/networkpolicies",
+    "/apis/cilium.io/v2/namespaces/{}/ciliumnetworkpolicies",
+)
 
 # The agent writes RFC 3339, and Envoy writes `[2026-08-30 03:37:00.123]` in UTC.
 _TIMESTAMP = re.compile(
@@ -102,6 +106,10 @@ class CiliumState:
     drops: dict[str, Counter[str] | Unknown]
 
 
+class _PolicyList(JsonModel, frozen=True):
+    items: list[Any]
+
+
 class _Metric(JsonModel, frozen=True):
     name: str = ""
     labels: dict[str, str] | None = None
@@ -119,7 +127,7 @@ def parse_drop_counts(text: str) -> Counter[str]:
 
 
 class CiliumHistory(Observer):
-    """Queries of what Cilium's pods have accumulated since they started."""
+    """Queries of what Cilium's pods and earlier tests have accumulated."""
 
     @query
     def state(self) -> Query[CiliumState]:
@@ -140,6 +148,18 @@ class CiliumHistory(Observer):
             {node: or_unknown(self._query_drops(pod)) for node, pod in agents.items()}
         )
         return CiliumState(time, pods, drops)
+
+    @query
+    def has_policies(self, namespaces: Sequence[str]) -> Query[bool]:
+        """Return whether one of the namespaces has a network policy."""
+        responses = yield Uncached(
+            [
+                objects.build_list_request(self.cluster, path.format(namespace))
+                for namespace in namespaces
+                for path in _POLICY_PATHS
+            ]
+        )
+        return any(objects.parse_response(item, as_json(_PolicyList)).items for item in responses)
 
     def _query_time(self) -> Query[datetime]:
         """Return the time by a server's clock, because the workstation's clock may differ."""

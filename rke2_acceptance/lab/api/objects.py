@@ -128,6 +128,7 @@ _BUILT_IN_TYPES = (
     ResourceType("EndpointSlice", "discovery.k8s.io/v1"),
     ResourceType("PodDisruptionBudget", "policy/v1", ("pdb",)),
     ResourceType("NetworkPolicy", "networking.k8s.io/v1", ("netpol",)),
+    ResourceType("CiliumNetworkPolicy", "cilium.io/v2", ("cnp",), installed_in_phase=Phase.E),
     ResourceType("Ingress", "networking.k8s.io/v1", ("ing",)),
     ResourceType("IngressClass", "networking.k8s.io/v1", namespaced=False),
     ResourceType("Gateway", "gateway.networking.k8s.io/v1", is_optional=True),

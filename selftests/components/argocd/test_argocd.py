@@ -132,6 +132,26 @@ def test_an_unready_or_foreign_pod_fails(first):
     run_pod_gate([first, *map(pod, DEPLOYMENTS)]).expect("FAIL", APPLICATION_CONTROLLER)
 
 
+@pytest.mark.parametrize(
+    ("extra", "verdict"),
+    [
+        (pod("argocd-repo-server", metadata={"name": "second", "uid": "second"}), "PASS"),
+        (pod("argocd-image-updater"), "PASS"),
+        (
+            pod(
+                "hook",
+                phase="Pending",
+                metadata={"ownerReferences": [{"kind": "Job", "name": "x"}]},
+            ),
+            "PASS",
+        ),
+        (pod("argocd-image-updater", phase="Pending"), "FAIL"),
+    ],
+)
+def test_further_pods_only_have_to_be_ready(extra, verdict):
+    run_pod_gate([extra, *map(pod, NAMES)]).expect(verdict)
+
+
 def test_a_components_clock_is_that_of_its_node():
     pods = [
         pod(ARGOCD_SERVER),

@@ -144,3 +144,18 @@ def test_agents_that_never_start_fail_at_the_timeout(world):
     world.status(pod_state=agents(6, 4, 4))
     outcome = expect(world, "E.2", "FAIL")
     assert outcome.waited == world.cluster.limits.cilium_status
+
+
+@pytest.mark.parametrize(
+    ("ready", "failed", "verdict"), [(1, 1, "PASS"), (0, 1, "FAIL"), (1, 0, "FAIL")]
+)
+def test_the_error_about_a_failed_pod_is_ignored_once_it_is_replaced(ready, failed, verdict):
+    relay = {"Desired": 1, "Ready": ready, "Available": ready}
+
+    outcome = run_gate_with_status(
+        pod_state=agents(6, 6, 6) | {"hubble-relay": relay},
+        phase_count={"hubble-relay": {"Running": 1, "Failed": failed}},
+        errors=problems_for("hubble-relay", "hubble-relay-old", Errors=[{}]),
+    )
+
+    outcome.expect(verdict)

@@ -1,0 +1,98 @@
+"""Tests that neither months of use nor the suite's own drills and upgrades fail a gate."""
+
+import json
+import re
+
+import pytest
+
+from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
+from rke2_acceptance.procedures.gates import Phase
+from selftests.passed import pass_all_before
+from selftests.session.suite import begin, log_lines, verdicts
+
+pytestmark = pytest.mark.thorough
+
+REPEATABLE_PHASES = " or ".join(
+    f"gate_{phase}" for phase in ("0", "b", "c", "e", "d", "d2", "w", "f", "g")
+)
+LEFTOVER_POLICY = {
+    "kind": "CiliumNetworkPolicy",
+    "namespace": "cilium-test-1",
+    "name": "deny",
+    "merge": {"spec": {}},
+}
+NEW_NAMESPACE = {
+    "kind": "Namespace",
+    "name": "cilium-test-1",
+    "merge": {"metadata": {"creationTimestamp": "now-5m"}},
+}
+
+
+def run_on_site(reports, *arguments, extra=(), status=0):
+    options = (
+        "--lab",
+        "--scenario=site-with-a-past",
+        f"--reports={reports}",
+        "--operator=operator",
+    )
+    result = begin(*arguments, *options, *extra, is_command=True, limit=900)()
+    assert result.status == status, result.screen
+    return result
+
+
+def list_attestations(reports):
+    """Return the sign-offs of phases 0 and F. One quotes the digest that F0.plan has logged."""
+    digest = re.findall(r"([0-9a-f]{64})  \S+\.tfplan", json.dumps(log_lines(reports)))[-1]
+    return [
+        "--attest=0.3=main is protected",
+        f"--attest=F0.apply=applied {digest}",
+        "--attest=F1.a=192.168.96.31 is allocated to the gateway",
+        "--attest=F1.b=the storage team installs 10.72.0.0/23 via 192.168.96.31",
+        f"--attest=F2.pre=clusterID {CEPH_FSID} is the fsid, pool kubernetes is dedicated",
+    ]
+
+
+@pytest.mark.extended
+def test_every_repeatable_phase_passes_after_the_drills_and_an_upgrade(tmp_path):
+    adoption = "--adopt=0,b,c,f6,e,d,d2,g=lead: the apply runbook"
+    run_on_site(tmp_path, adoption, "--attest=0.3=main is protected")
+    run_on_site(tmp_path, "--gate=C.6,W-1,W-2", "--authorize=lead")
+    run_on_site(tmp_path, "--gate=F0.plan")
+    attestations = list_attestations(tmp_path)
+    run_on_site(tmp_path, "-m", "gate_f", *attestations[1:])
+    run_on_site(tmp_path, "upgrade", "before", "--to=v1.36.4+rke2r1")
+    run_on_site(tmp_path, "upgrade", "watch")
+    line_count = len(log_lines(tmp_path))
+
+    # The drills run again here, so the later phases also see their fresh restarts.
+    run_on_site(tmp_path, "-m", REPEATABLE_PHASES, "--authorize=lead", *attestations)
+
+    records = [line for line in log_lines(tmp_path)[line_count:] if line["kind"] == "gate"]
+    passed = {record["gate"] for record in records if record["verdict"] == "PASS"}
+    assert passed >= {"0.2", "B.8", "C.6", "E.0", "D.1", "D2.connectivity", "W-1", "F2.e", "G.1"}
+    assert {record["verdict"] for record in records} <= {"PASS", "ATTESTED", "DEFERRED"}
+    run_on_site(tmp_path, "health")
+
+
+@pytest.mark.parametrize(
+    ("change", "verdict", "text"),
+    [
+        ({"faults": ["connectivity-restart"]}, "FAIL", "restarted during the connectivity test"),
+        ({"faults": [{"connectivity-fails": ["check-log-errors"]}]}, "FAIL", "Regeneration failed"),
+        ({"objects": [LEFTOVER_POLICY]}, "UNKNOWN", "not started"),
+        ({"objects": [NEW_NAMESPACE]}, "UNKNOWN", "not started"),
+    ],
+    ids=["restart", "error", "leftover-policy", "running-test"],
+)
+def test_the_past_excuses_nothing_new_in_the_connectivity_test(tmp_path, change, verdict, text):
+    scenario = tmp_path / "change.yaml"
+    # `healthy` keeps the lab's long timeouts, none of which expires here.
+    scenario.write_text(json.dumps({"name": "change", "healthy": True, **change}))
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+
+    result = run_on_site(
+        reports, "--gate=D2.connectivity", extra=[f"--scenario={scenario}"], status=1
+    )
+
+    assert verdicts(reports)["D2.connectivity"] == verdict
+    assert text in result.text

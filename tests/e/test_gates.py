@@ -51,6 +51,7 @@ from ..helpers import (
     assert_bastion_set_up,
     client,
     describe_ready_pods,
+    exclude_replaced_pods,
     get_hosts_json_path,
     join_words,
     record_left_out,
@@ -231,6 +232,7 @@ def test_an_agent_serves_each_control_plane(
             for node in core.list_node().items
         }
         record_pod_nodes(record, "agents", pods)
+        pods = exclude_replaced_pods(pods)
         with soft_assertions() as softly:
             with softly(hint=Diagnose("kubectl -n kube-system describe daemonset cilium")):
                 assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
@@ -262,6 +264,7 @@ def test_the_operator_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record
         pods = core.list_pod_for_all_namespaces(label_selector=selector).items
         pods = [pod for pod in pods if pod.metadata.namespace == "kube-system"]
         record_pod_nodes(record, "operators", pods)
+        pods = exclude_replaced_pods(pods)
         assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
         assert_pods_ready(pods, "Cilium operator")
         record("observed", describe_ready_pods(pods, "Cilium operator"))

@@ -142,7 +142,7 @@ class CiliumHistory(Observer):
         )
         agents = self.or_placeholder(
             lambda: {pod.node: pod.name for pod in pods if CILIUM_AGENT.label in pod.labels},
-            {"<node>": "<each agent>"},
+            {"<node>": make_placeholder("cilium-pod")},
         )
         drops = yield Uncached(
             {node: or_unknown(self._query_drops(pod)) for node, pod in agents.items()}
@@ -200,7 +200,9 @@ class CiliumHistory(Observer):
                 )
             ],
         )
-        since = f"{require_known(state.time):%Y-%m-%dT%H:%M:%SZ}"
+        since = self.or_placeholder(
+            lambda: f"{require_known(state.time):%Y-%m-%dT%H:%M:%SZ}", make_placeholder("time")
+        )
         return self.observer_for(PodLogs).logs_since(sources, since)
 
 

@@ -83,6 +83,13 @@ def test_another_manifest_or_none_fails():
         assert "apply nothing from it" in finding
 
 
+def test_a_later_release_may_have_more_documents():
+    cluster = replace(CLUSTER, versions={"argocd": "v3.5.0"})
+
+    assert check_argocd_manifest(replace(GOOD, split=ManifestSplit(1, 60)), cluster) == ()
+    assert check_argocd_manifest(replace(GOOD, split=ManifestSplit(0, 61)), cluster) != ()
+
+
 def test_the_inventory_needs_a_version_and_a_digest_prefix():
     key = "argocd_manifest_sha256"
     for names in (CLUSTER.names, {key: "E223122B"}):

@@ -26,6 +26,7 @@ from rke2_acceptance.components.ceph.network.firewall import (
     check_nat_limited_to_wan,
 )
 from rke2_acceptance.components.ceph.network.hops import Traceroutes, check_traces_use_gateway
+from rke2_acceptance.components.ceph.network.osd_ports import check_osd_ports_forwarded
 from rke2_acceptance.components.ceph.network.ping import (
     Pings,
     ReversePathFilter,
@@ -45,7 +46,7 @@ from rke2_acceptance.components.ceph.new_nic import (
     require_attested_plan_digest,
     summarize_tofu_plan,
 )
-from rke2_acceptance.components.ceph.problems import record_warnings
+from rke2_acceptance.components.ceph.problems import record_warnings, require_only_warnings
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 
 from ..helpers import join_words
@@ -229,9 +230,10 @@ def test_the_gateway_forwards_both_ways(
     STOP: firewall path not open in both directions.
     """
     require_routing_enabled(ceph_routing.config(), blocked, record)
-    require_no_findings(
-        check_ceph_traffic_forwarded(rulesets.on_gateway(), routes.interfaces(), cluster)
-    )
+    ruleset = rulesets.on_gateway()
+    interfaces = routes.interfaces()
+    require_no_findings(check_ceph_traffic_forwarded(ruleset, interfaces, cluster))
+    require_only_warnings(record, check_osd_ports_forwarded(ruleset, interfaces, cluster))
     record(
         "observed",
         f"The gateway's forward chains accept traffic from the nodes to {cluster.network.ceph}, "
@@ -347,6 +349,7 @@ def test_msgr2_is_open(
     STOP: TCP 3300 closed.
     """
     require_routing_enabled(ceph_routing.config(), blocked, record)
+    record("monitors", [str(monitor) for monitor in require_ceph(cluster).monitors])
     require_no_findings(check_monitor_ports_open(tcp_probe.msgr2(), cluster))
     record("observed", f"Port 3300 accepted every connection {_describe_paths(cluster)}.")
 
@@ -364,6 +367,7 @@ def test_msgr1_is_open(
     STOP: TCP 6789 closed.
     """
     require_routing_enabled(ceph_routing.config(), blocked, record)
+    record("monitors", [str(monitor) for monitor in require_ceph(cluster).monitors])
     require_no_findings(check_monitor_ports_open(tcp_probe.msgr1(), cluster))
     record("observed", f"Port 6789 accepted every connection {_describe_paths(cluster)}.")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.api import (
     Diagnose,
@@ -19,12 +19,14 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.components.ceph.csi.settings import (
+    check_ceph_fits_settings,
     check_csi_config_complete,
     check_csi_monitors_match,
     check_dedicated_ceph_user,
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
 )
+from rke2_acceptance.components.ceph.problems import require_only_warnings
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,
@@ -115,6 +117,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     statement: Callable[[], Attestation],
     record: Record,
     checkouts: Checkouts,
+    fact: Callable[[str, str], Any],
 ) -> None:
     """Runbook F2: placeholders replaced by reviewed PR; dedicated user, never admin, and pool.
 
@@ -126,12 +129,13 @@ def test_the_driver_may_be_installed_with_what_there_is(
         lambda: check_csi_config_complete(config),
         lambda: check_dedicated_ceph_user(ceph_settings.user.refresh()),
     )
-    findings = (
-        findings
-        or check_csi_monitors_match(config, cluster)
-        or check_checkout_on_clean_main(checkouts.infrastructure().checkout, cluster)
-    )
     require_no_findings(findings)
+    tested_monitors = [fact("F1.3300", "monitors"), fact("F1.6789", "monitors")]
+    monitor_findings = check_csi_monitors_match(config, cluster, tested_monitors)
+    require_no_findings(monitor_findings)
+    require_no_findings(check_checkout_on_clean_main(checkouts.infrastructure().checkout, cluster))
+    ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)
+    require_only_warnings(record, (*ceph_findings, *monitor_findings))
     require_attested_fsid_and_pool(statement(), config, cluster)
 
 
@@ -150,7 +154,9 @@ def test_the_csi_driver_runs(
 
     @explain_failure(hint=Diagnose(hint))
     def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        listed = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        # An eviction or a reboot leaves a finished pod beside its replacement.
+        pods = [pod for pod in listed if pod.status.phase not in {"Succeeded", "Failed"}] or listed
         record_pod_nodes(record, "pods", pods)
         assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
         components = [pod.metadata.labels.get("component") for pod in pods]
@@ -198,7 +204,7 @@ def test_the_storage_class_is_as_designed(
 
     with explain_failure(hint=Fix("run the playbook ceph-csi.yml")):
         storage_class = client.StorageV1Api(kube).read_storage_class(ceph.storage_class)
-    parameters = storage_class.parameters or {}
+    parameters = _apply_default_secret(storage_class.parameters or {})
     fsid = parameters.get("clusterID", "")
     settings = {
         "provisioner": storage_class.provisioner,
@@ -210,12 +216,19 @@ def test_the_storage_class_is_as_designed(
     }
     record("class", settings)
 
-    fix = Fix("correct kubernetes/ceph-csi/storageclass.yaml in a reviewed pull request")
+    fix = Fix(
+        "correct kubernetes/ceph-csi/storageclass.yaml in a reviewed pull request; a class has to "
+        "be created again to change its parameters"
+    )
     with explain_failure(f"StorageClass {ceph.storage_class}", fix), soft_assertions() as softly:
         for key, value in expected.items():
             observed = settings.get(key, parameters.get(key))
             with softly():
                 assert observed == value, f"{key} is {observed!r}, expected {value!r}"
+        for part in ("name", "namespace"):
+            key = f"csi.storage.k8s.io/controller-expand-secret-{part}"
+            with softly():
+                assert parameters.get(key), f"{key} is missing, so no volume could be expanded"
         assert fsid, "there is no clusterID, expected Ceph's fsid"
         assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"
     expansion = "allows" if storage_class.allow_volume_expansion else "does not allow"
@@ -225,3 +238,16 @@ def test_the_storage_class_is_as_designed(
         f"{settings['pool']} of the Ceph cluster {fsid}. It {expansion} expansion, and its "
         f"reclaim policy is {settings['reclaimPolicy']}.",
     )
+
+
+def _apply_default_secret(parameters: Mapping[str, str]) -> dict[str, str]:
+    """Return the parameters with the class's default Secret for each operation that names none."""
+    result = dict(parameters)
+    for operation in ("provisioner", "node-stage", "controller-expand"):
+        prefix = f"csi.storage.k8s.io/{operation}-secret"
+        if f"{prefix}-name" in parameters or f"{prefix}-namespace" in parameters:
+            continue
+        for part in ("name", "namespace"):
+            if default := parameters.get(f"csi.storage.k8s.io/secret-{part}"):
+                result[f"{prefix}-{part}"] = default
+    return result

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, TypeVar
 
@@ -9,6 +10,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
     from ipaddress import IPv4Network
 
     from rke2_acceptance.cluster.inventory.cluster import Ceph, Cluster, Gateway, Node
@@ -50,3 +52,30 @@ def list_node_monitor_pairs(cluster: Cluster) -> list[tuple[str, IPv4Address]]:
     return [
         (node.name, monitor) for node in cluster.nodes for monitor in require_ceph(cluster).monitors
     ]
+
+
+def list_storage_nodes(cluster: Cluster) -> Sequence[Node]:
+    """Return the nodes that mount volumes: the workers, or all nodes if there is no worker."""
+    return cluster.workers or cluster.nodes
+
+
+def get_sudo_prefixes(cluster: Cluster) -> Mapping[str, str]:
+    """Map each host that could be `rbd_host` to the prefix that runs a command there as root."""
+    cluster_hosts = [cluster.admin_host, *(node.name for node in cluster.nodes)]
+    # root needs no sudo, and a Proxmox node has no sudo by default.
+    proxmox_prefixes = {
+        proxmox_node.name: "" if proxmox_node.user == "root" else "sudo -n "
+        for proxmox_node in cluster.proxmox
+    }
+    return {**dict.fromkeys(cluster_hosts, "sudo -n "), **proxmox_prefixes}
+
+
+def find_ceph_client(cluster: Cluster, program: str) -> tuple[str, str] | None:
+    """Return `rbd_host` and the command that starts `ceph` or `rbd` there, if that host is set."""
+    host = cluster.names.get("rbd_host", "")
+    prefixes = get_sudo_prefixes(cluster)
+    if host not in prefixes:
+        return None
+    user = cluster.names.get("rbd_user")
+    user_option = f" --id {shlex.quote(user)}" if user else ""
+    return host, f"{prefixes[host]}{program}{user_option}"

@@ -13,7 +13,10 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     combine_findings,
+    get_level,
+    require_no_findings,
 )
 from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -50,7 +53,13 @@ def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> 
 def record_warnings(record: Callable[[str, object], None], warnings: Sequence[str]) -> None:
     """Record a gate's warnings, if it has any. They do not change its verdict."""
     if warnings:
-        record(WARNINGS, list(warnings))
+        record(WARNINGS, [str.__str__(warning) for warning in warnings])
+
+
+def require_only_warnings(record: Callable[[str, object], None], findings: Findings) -> None:
+    """Record the warnings among the findings, and fail if there are any others."""
+    record_warnings(record, [item for item in findings if get_level(item) is Level.WARN])
+    require_no_findings(findings)
 
 
 def collect_node_monitor_findings(

@@ -355,7 +355,7 @@ class World:
         if not self.ceph_lan.can_reach_monitor(self, source, address):
             on_link = is_gateway(source) and self.ceph_lan.has_interface
             return ConnectionAttempt(TcpOutcome.NO_ROUTE if on_link else TcpOutcome.DROPPED)
-        open_ = port in self.ceph_lan.monitor_ports[address]
+        open_ = port in self.ceph_lan.list_open_ports(address)
         return ConnectionAttempt(TcpOutcome.OPEN if open_ else TcpOutcome.REFUSED)
 
     def is_listening(self, host: Host, port: int) -> bool:

@@ -36,7 +36,7 @@ _UBUNTU_PROGRAMS = {
 _RUNBOOK_PROGRAMS = {
     "components.argocd.cli": ("argocd",),
     "components.ceph.tofu": ("tofu",),
-    "components.ceph.tools": ("rbd",),
+    "components.ceph.tools": ("ceph", "rbd"),
     "components.cilium.cli": ("cilium",),
     "components.cilium.tools": ("helm", "hubble"),
     "components.etcd.etcdctl": ("etcdctl",),
@@ -59,6 +59,7 @@ UBUNTU_PROGRAM_PATHS = {
 }
 MODELLED_PROGRAMS = _MODULE_BY_PROGRAM.keys() - {
     "ansible-playbook",
+    "ceph",
     "etcdctl",
     "in-pod",
     "install-rke2-release",

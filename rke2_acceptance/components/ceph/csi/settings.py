@@ -11,7 +11,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import yaml
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, check_all
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    Level,
+    check_all,
+)
 from rke2_acceptance.cluster.queries.host.git import build_git_command
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
@@ -27,12 +34,19 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.ceph.ceph_cluster import (
+    CephCluster,
+    NoAccess,
+    check_osds_reachable,
+    check_pool_usable,
+    query_ceph_cluster,
+)
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph, require_inventory_key
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.common.findings.attestations import Attestation
@@ -49,6 +63,8 @@ _PATH_NOT_IN_COMMIT = re.compile(
 _CLUSTER_ID = re.compile(r"(?:^|[\s,{-])['\"]?clusterID['\"]?\s*:\s*(?P<value>[^\s#,}][^#,}]*)")
 _MONITORS = re.compile(r"""monitors['"]?:\s*(\[[^\]]*\]|(?:-[ \t]+\S+\s*)+)""")
 _IPV4 = re.compile(r"\b\d{1,3}(?:\.\d{1,3}){3}\b")
+_ENDPOINT = re.compile(rf"({_IPV4.pattern}):(\d{{1,5}})\b")
+_POOL = re.compile(r"""(?:^|[\s,{])['"]?pool['"]?:[ \t]*['"]?([\w.-]+)""")
 _YAML_NULL = re.compile(r"^(?:~|null|Null|NULL)$")
 _COMMENT = re.compile(r"(?:^|\s)#.*$")
 _PLACEHOLDER = re.compile(
@@ -76,6 +92,8 @@ class CsiConfigFile(NamedTuple):
     monitors: tuple[str, ...]
     exposed_key_lines: tuple[int, ...] = ()  # the lines with a key, in any section or comment
     key_setting_lines: tuple[int, ...] = ()  # the lines that set `userKey` in a section in use
+    monitor_ports: tuple[tuple[str, int], ...] = ()  # the monitors that are given with a port
+    pools: tuple[str, ...] = ()
 
 
 class CsiConfig(NamedTuple):
@@ -94,6 +112,7 @@ class CephUser(NamedTuple):
 
     missing_keys: tuple[str, ...]
     is_admin: bool
+    id_problem: str = ""  # why Ceph would deny the user ID, without quoting it
 
 
 class CephSettings(Observer):
@@ -122,6 +141,11 @@ class CephSettings(Observer):
         output = require_executed((yield request))
         absent = output.rc == _GIT_FATAL_STATUS and _PATH_NOT_IN_COMMIT.search(output.stderr_text)
         return None if absent else parse_csi_config_file(path, require_success(output).text)
+
+    @query
+    def ceph_cluster(self) -> Query[CephCluster | NoAccess]:
+        """Return Ceph's fsid, monitors, pools and OSDs, and whether the workers reach the OSDs."""
+        return query_ceph_cluster(self)
 
     @query
     def user(self) -> Query[CephUser]:
@@ -159,11 +183,15 @@ def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
         elif _PLACEHOLDER.search(line):
             placeholders.append((number, line.strip()))
     ids = [match["value"].strip() for match in map(_CLUSTER_ID.search, lines) if match]
+    settings = "\n".join(lines)
+    monitors = " ".join(_MONITORS.findall(settings))
     return CsiConfigFile(
         path,
         placeholders=tuple(placeholders),
         cluster_ids=tuple(_YAML_NULL.sub("", value).strip("'\"") for value in ids),
-        monitors=tuple(_IPV4.findall(" ".join(_MONITORS.findall("\n".join(lines))))),
+        monitors=tuple(_IPV4.findall(monitors)),
+        monitor_ports=tuple((host, int(port)) for host, port in _ENDPOINT.findall(monitors)),
+        pools=tuple(_POOL.findall(settings)),
         exposed_key_lines=tuple(sorted({text.count("\n", 0, start) + 1 for start, _ in keys})),
         key_setting_lines=tuple(key_setting_lines),
     )
@@ -202,11 +230,20 @@ def parse_ceph_user(text: str) -> CephUser | None:
     """Summarize a Secret without keeping its content. Return None if it cannot be decoded."""
     try:
         secret = decode(text, Secret, strict=True)
-        values = {key: secret.read_text(key).strip() for key in ("userID", "userKey")}
+        values = {key: secret.read_text(key) for key in ("userID", "userKey")}
     except ValueError:
         return None
-    admin = values["userID"].removeprefix("client.").casefold() == "admin"
-    return CephUser(tuple(key for key, value in values.items() if not value), admin)
+    user_id = values["userID"].strip()
+    missing_keys = tuple(key for key, value in values.items() if not value.strip())
+    if user_id.removeprefix("client.").casefold() == "admin":
+        return CephUser(missing_keys, is_admin=True)
+    id_problem = ""
+    if user_id.startswith("client."):
+        id_problem = "starts with `client.`, which Ceph adds itself"
+    elif user_id and re.search(r"\s", values["userID"]):
+        # Ceph ignores a newline after the key, but not one after the ID.
+        id_problem = "contains white space, such as a final newline"
+    return CephUser(missing_keys, is_admin=False, id_problem=id_problem)
 
 
 def check_csi_config_complete(config: CsiConfig) -> Findings:
@@ -258,37 +295,90 @@ def _check_config_files(config: CsiConfig) -> Problems:
         yield Finding("the files have different clusterIDs", details=map(excerpt, ids))
 
 
-def check_csi_monitors_match(config: CsiConfig, cluster: Cluster) -> Findings:
-    """Return a finding unless the driver is configured with the monitors that F1 tested.
+def check_csi_monitors_match(
+    config: CsiConfig, cluster: Cluster, recorded: Sequence[Sequence[str] | None] = ()
+) -> Findings:
+    """Return a finding if the driver has a monitor that F1 did not test. A subset is enough.
+
+    Args:
+        config: The driver's settings.
+        cluster: The inventory, whose monitors stand in for those that a gate has not recorded.
+        recorded: The monitors that each gate of F1 has tested. Releases up to 0.7 recorded none.
 
     Raises:
         InconclusiveError: the files contain no monitor address.
     """
-    configured = ", ".join(
-        sorted({value for file in config.readable_files for value in file.monitors})
-    )
-    tested = ", ".join(sorted(map(str, require_ceph(cluster).monitors)))
-    mismatch = Finding(
-        "values.yaml does not list the monitors that F1 tested",
-        details=[
-            f"values.yaml has {excerpt(configured)}",
-            f"the inventory's `ceph: monitors` has {tested}",
-        ],
-        hint=Diagnose("on a Ceph host: ceph mon dump"),
-    )
+    configured = {value for file in config.readable_files for value in file.monitors}
     if not configured:
-        raise InconclusiveError(mismatch)
-    return () if configured == tested else (mismatch,)
+        hint = Diagnose("on a Ceph host: ceph mon dump")
+        raise InconclusiveError(Finding("values.yaml lists no monitor's IPv4 address", hint=hint))
+    listed = [str(monitor) for monitor in require_ceph(cluster).monitors]
+    tested = set.intersection(*(set(monitors or listed) for monitors in recorded or [listed]))
+    if untested := sorted(configured - tested):
+        mismatch = Finding(
+            f"values.yaml lists monitors that F1 did not test: {excerpt(', '.join(untested))}",
+            details=[f"F1 tested {', '.join(sorted(tested)) or 'different ones in each gate'}"],
+            diagnose=["on a Ceph host: ceph mon dump"],
+            fix=[
+                (
+                    "correct values.yaml, or list them in the inventory's `ceph.monitors` and run "
+                    "the gates of F1 again"
+                )
+            ],
+        )
+        return (mismatch,)
+    if None in recorded:
+        message = (
+            "the log does not list the monitors that F1 tested, so the inventory's were assumed; "
+            "run F1.3300 and F1.6789 again to record them"
+        )
+        return (Finding(message, level=Level.WARN),)
+    return ()
+
+
+def check_ceph_fits_settings(
+    ceph: CephCluster | NoAccess, config: CsiConfig, cluster: Cluster
+) -> Iterator[Finding]:
+    """Yield what would keep the driver from using this Ceph, or a warning if it was not queried."""
+    if isinstance(ceph, NoAccess):
+        message = f"Ceph's fsid, monitors, pool and OSDs were not checked, because {ceph.reason}"
+        yield Finding(message, level=Level.WARN)
+        return
+    files = config.readable_files
+    hint = Fix("if `rbd_host` uses the right Ceph, correct the settings in a reviewed pull request")
+    for cluster_id in sorted({value for file in files for value in file.cluster_ids}):
+        if cluster_id.casefold() != ceph.osd_map.fsid.casefold():
+            details = [f"clusterID {excerpt(cluster_id)}", f"fsid {excerpt(ceph.osd_map.fsid)}"]
+            yield Finding("the clusterID is not Ceph's fsid", details=details, hint=hint)
+    addresses = {address for address, _ in ceph.monitors}
+    unknown = {address for file in files for address in file.monitors} - addresses
+    unknown |= {
+        f"{address}:{port}"
+        for file in files
+        for address, port in file.monitor_ports
+        if address in addresses and (address, port) not in ceph.monitors
+    }
+    if unknown:
+        listeners = ", ".join(f"{address}:{port}" for address, port in ceph.monitors)
+        message = f"Ceph has no monitor at {excerpt(', '.join(sorted(unknown)))}"
+        yield Finding(message, details=[f"its monitors are at {excerpt(listeners)}"], hint=hint)
+    pools = {require_ceph(cluster).pool, *(pool for file in files for pool in file.pools)}
+    for pool in sorted(pools):
+        yield from check_pool_usable(ceph, pool)
+    yield from check_osds_reachable(ceph, cluster)
 
 
 def check_dedicated_ceph_user(user: CephUser) -> Findings:
-    """Return a finding if the Secret lacks the user or the key, or if the user is admin."""
+    """Return a finding if the Secret lacks the user or the key, or names admin or an invalid ID."""
     findings = [
         Finding(f"the Ceph Secret has no {key}, or an empty one") for key in user.missing_keys
     ]
     if user.is_admin:
         hint = "create a dedicated user with the caps from the README, then recreate the Secret"
         findings.append(Finding("the Ceph Secret's user is admin", hint=Fix(hint)))
+    if user.id_problem:
+        hint = "recreate the Secret with only the user's name as its userID, then run F2.enc-ii"
+        findings.append(Finding(f"the Ceph Secret's userID {user.id_problem}", hint=Fix(hint)))
     return tuple(findings)
 
 

@@ -29,10 +29,14 @@ from rke2_acceptance.cluster.queries.query import NotQueried, Observer, Query, q
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import excerpt, parse_stdout, require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.ceph.inventory_keys import require_ceph
+from rke2_acceptance.components.ceph.inventory_keys import (
+    find_ceph_client,
+    get_sudo_prefixes,
+    require_ceph,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
 
@@ -238,14 +242,13 @@ class Rbd(Observer):
     @query
     def pool_contents(self, pool: str) -> Query[PoolContents]:
         """Return the images in the pool and in its trash. A failing `rbd` is inconclusive."""
-        names, hosts = self.cluster.names, _get_sudo_prefixes(self.cluster)
-        host, user = names.get("rbd_host", ""), names.get("rbd_user")
-        if host not in hosts:
+        client = find_ceph_client(self.cluster, "rbd")
+        if client is None:
             # A dry run continues, so that it can list what would be deleted afterwards.
             return self.or_placeholder(
                 lambda: _raise_no_rbd_host(self.cluster, pool), cast("PoolContents", NotQueried())
             )
-        rbd = f"{hosts[host]}rbd" + (f" --id {shlex.quote(user)}" if user else "")
+        host, rbd = client
         listing = f"ls {files.quote_path(pool)} --format json"
         # Without --all, an image whose removal was interrupted is not listed.
         commands = (f"{rbd} {listing}", f"{rbd} trash {listing} --all")
@@ -254,20 +257,9 @@ class Rbd(Observer):
         return PoolContents(pool, images, parse_stdout(require_success(trash), parse_rbd_trash))
 
 
-def _get_sudo_prefixes(cluster: Cluster) -> Mapping[str, str]:
-    """Map each host that could run `rbd` to the prefix that runs a command there as root."""
-    cluster_hosts = [cluster.admin_host, *(node.name for node in cluster.nodes)]
-    # root needs no sudo, and a Proxmox node has no sudo by default.
-    proxmox_prefixes = {
-        proxmox_node.name: "" if proxmox_node.user == "root" else "sudo -n "
-        for proxmox_node in cluster.proxmox
-    }
-    return {**dict.fromkeys(cluster_hosts, "sudo -n "), **proxmox_prefixes}
-
-
 def _raise_no_rbd_host(cluster: Cluster, pool: str) -> NoReturn:
     """Raise `InconclusiveError` with the steps to set up the missing or invalid `rbd_host`."""
-    host, names = cluster.names.get("rbd_host"), ", ".join(_get_sudo_prefixes(cluster))
+    host, names = cluster.names.get("rbd_host"), ", ".join(get_sudo_prefixes(cluster))
     monitors = ", ".join(map(str, require_ceph(cluster).monitors))
     reason = f"has `rbd_host: {host}`, which is not one of {names}" if host else "has no `rbd_host`"
     steps = (

@@ -164,12 +164,34 @@ def _build_test_packets(
         )
 
 
+def evaluate_connection(ruleset: Ruleset, first: Packet) -> PacketVerdict:
+    """Return whether the forward chains let a whole connection pass, by any rule or policy."""
+    reply = Packet(
+        first.destination,
+        first.source,
+        first.output_interface,
+        first.input_interface,
+        first.port,
+        is_reply=True,
+    )
+    verdicts = {
+        _PacketEvaluator(packet, table, needs_return_rule=False).evaluate_chain(chain)[0]
+        for packet in (first, reply, first._replace(is_established=True))
+        for table, chain in ruleset
+        if chain.hook == "forward"
+    }
+    if PacketVerdict.DROPPED in verdicts:
+        return PacketVerdict.DROPPED
+    return PacketVerdict.UNKNOWN if PacketVerdict.UNKNOWN in verdicts else PacketVerdict.ACCEPTED
+
+
 class _PacketEvaluator(NamedTuple):
     """A simulation of one packet passing through a table. `depth` counts the nested jumps."""
 
     packet: Packet
     table: Table
     depth: int = 0
+    needs_return_rule: bool = True  # The runbook asks for a rule of its own for the replies.
 
     def evaluate_chain(self, chain: Chain | None) -> tuple[PacketVerdict, bool]:
         """Return the chain's verdict on the packet, and whether a rule decided it."""
@@ -217,7 +239,7 @@ class _PacketEvaluator(NamedTuple):
             # The packets under test are assumed to stay within any rate limit.
             return bool(names & _RATE_LIMIT_STATEMENTS)
         if (
-            not self.packet.is_reply
+            not (self.packet.is_reply and self.needs_return_rule)
             or verdict is not PacketVerdict.ACCEPTED
             or names & {"jump", "goto"}
         ):

@@ -212,7 +212,7 @@ class Packet(NamedTuple):
     destination: IPv4Network
     input_interface: str
     output_interface: str
-    port: int  # the monitor's port, which is the source port in a reply
+    port: int  # Ceph's port, which is the source port in a reply
     is_reply: bool = False
     is_established: bool = False  # the connection has already seen a reply
 

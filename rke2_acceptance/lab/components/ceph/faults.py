@@ -164,6 +164,13 @@ def inject_ceph_monitor_down(world: World, monitor: str = ceph_lan.MONITOR_ADDRE
     world.ceph_lan.powered_off_monitors.add(monitor)
 
 
+@fault("ceph-osd-blocked", "the firewall of an OSD's host drops the nodes' packets")
+def inject_ceph_osd_blocked(world: World) -> None:
+    """Cut off one OSD, so that claims hang although the monitors answer."""
+    world.ceph_lan.blocked_osd_hosts.add(world.ceph_lan.osd_hosts[-1])
+    volumes_not_provisioned(world)
+
+
 @fault("tofu-plan-missing", "there is no saved plan on ops01")
 def inject_tofu_plan_missing(world: World) -> None:
     """Remove the saved plan, as if `tofu plan` had been run without -out."""

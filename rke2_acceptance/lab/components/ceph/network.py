@@ -21,6 +21,7 @@ CEPH_INTERFACE = "eth2"
 WAN_INTERFACE = "eth1"
 GATEWAY_CEPH_ADDRESS = "192.168.96.31"
 MONITOR_PORTS = (3300, 6789)
+OSD_PORTS = (6800, 6801)
 
 
 @dataclass(slots=True)
@@ -42,6 +43,9 @@ class CephLan:
         default_factory=lambda: {MONITOR_ADDRESS: set(MONITOR_PORTS)}
     )
     powered_off_monitors: set[str] = field(default_factory=set)
+    # The addresses of the hosts that run one OSD each, and of those whose firewall blocks it.
+    osd_hosts: tuple[str, ...] = ("192.168.96.21", "192.168.96.22", "192.168.96.23")
+    blocked_osd_hosts: set[str] = field(default_factory=set)
     # Whether the Ceph network has a route back to the nodes.
     has_return_route: bool = True
     # Whether the gateway has the accept rule for traffic to Ceph.
@@ -76,9 +80,15 @@ class CephLan:
         """Return whether the gateway's Ceph interface can carry traffic."""
         return self.has_interface and not self.unplugged
 
+    def list_open_ports(self, address: str) -> set[int]:
+        """Return the ports on which a monitor or an OSD listens at this address."""
+        osd_ports = OSD_PORTS if address in self.osd_hosts else ()
+        return {*self.monitor_ports.get(address, ()), *osd_ports}
+
     def can_reach_monitor(self, world: World, source: Host, target: str) -> bool:
-        """Return whether packets reach the monitor at this address and its replies return."""
-        if target not in self.monitor_ports or target in self.powered_off_monitors:
+        """Return whether packets reach the Ceph host at this address and its replies return."""
+        hosts = {*self.monitor_ports, *self.osd_hosts}
+        if target not in hosts - self.powered_off_monitors - self.blocked_osd_hosts:
             return False
         # Replies are accepted as established traffic, even without the rule for traffic from Ceph.
         if not (self.has_link and self.has_return_route and self.forward_out):

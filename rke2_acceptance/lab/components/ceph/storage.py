@@ -68,6 +68,7 @@ def set_up_storage(world: World) -> None:
     # This image belongs to another claim. Checks must look only for their own image.
     world.storage.images = ["csi-vol-0b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9"]
     world.bastion.files.add_binary("/usr/bin/rbd", "rbd")
+    world.bastion.files.add_binary("/usr/bin/ceph", "ceph")
     user, key = "a3ViZXJuZXRlcy1jc2k=", "QVFEX2xhYl9vbmx5X25vdF9hX2tleV9hdF9hbGxfPT0="
     world.storage.pending_secrets[CSI_SECRET] = build_secret(
         world, *CSI_SECRET, {"userID": user, "userKey": key}

@@ -10,6 +10,8 @@ from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.ceph.network import (
     CEPH_INTERFACE,
     CEPH_NETWORK,
+    MONITOR_PORTS,
+    OSD_PORTS,
     WAN_INTERFACE,
     CephLan,
     get_lan_interface,
@@ -17,7 +19,7 @@ from rke2_acceptance.lab.components.ceph.network import (
     is_ceph_address,
     is_gateway,
 )
-from rke2_acceptance.lab.components.ceph.storage import CEPH_POOL
+from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import (
@@ -272,3 +274,36 @@ async def rbd(call: Invocation) -> int:
         return call.fail("rbd: listing images failed: (2) No such file or directory", 2)
     call.write(document if options.get("--format") == "json" else "\n".join([*lines, ""]))
     return 0
+
+
+async def ceph(call: Invocation) -> int:
+    """Simulate `ceph mon dump` and `ceph osd dump`, with the main fields of their JSON."""
+    options = call.parse_options("", "--format --id --connect-timeout", "ceph: invalid {flag}")
+    lan = call.world.ceph_lan
+    document: KubeObject = {"epoch": 8, "fsid": CEPH_FSID}
+    match [*options.positional, options.get("--format")]:
+        case ["mon", "dump", "json"]:
+            document["mons"] = [
+                {"rank": rank, "public_addrs": _build_addresses(address, MONITOR_PORTS)}
+                for rank, address in enumerate(lan.monitor_ports)
+            ]
+        case ["osd", "dump", "json"]:
+            settings = call.world.layout.ceph
+            pools = sorted({CEPH_POOL, settings.pool if settings else CEPH_POOL})
+            document["pools"] = [{"pool_name": name, "flags_names": "hashpspool"} for name in pools]
+            document["osds"] = [
+                {"osd": number, "up": 1, "public_addrs": _build_addresses(address, OSD_PORTS)}
+                for number, address in enumerate(lan.osd_hosts)
+            ]
+        case _:
+            raise UsageError(f"ceph: the lab supports only dumps as JSON, not {call.arguments}")
+    if call.user != "root" or call.world.storage.rbd_fails:
+        return call.fail("[errno 13] RADOS permission denied (error connecting to the cluster)", 13)
+    call.print_lines("", json.dumps(document))
+    return 0
+
+
+def _build_addresses(address: str, ports: tuple[int, int]) -> KubeObject:
+    """Build a daemon's addresses for the two versions of Ceph's protocol."""
+    listeners = zip(("v2", "v1"), ports, strict=True)
+    return {"addrvec": [{"type": kind, "addr": f"{address}:{port}"} for kind, port in listeners]}

@@ -115,7 +115,7 @@ F1_GATES: tuple[Gate, ...] = (
         depends_on=("F0.apply",),
         deviation=(
             "all tables are read at once as JSON, because `list chain` does not print the "
-            "contents of sets"
+            "contents of sets; the OSDs' ports 6800 to 7300 are evaluated too"
         ),
     ),
     Gate(
@@ -251,9 +251,17 @@ F2_GATES: tuple[Gate, ...] = (
         section=f"{_F2_SECTION}, human prerequisites",
         stop="the playbook fails early on placeholders or a missing Secret, by design; never edit "
         "tracked files at apply time",
-        queries=("ceph_settings.committed_config", "checkouts.infrastructure"),
+        queries=(
+            "ceph_settings.committed_config",
+            "checkouts.infrastructure",
+            "ceph_settings.ceph_cluster",
+        ),
         depends_on=("F2.enc-i",),
         attestable=True,
+        deviation=(
+            "with `names.rbd_host`, the settings are also compared with Ceph's own maps, and every "
+            "worker connects to every OSD host, because the runbook tests only the monitors"
+        ),
     ),
     Gate(
         id="F2.enc-ii",

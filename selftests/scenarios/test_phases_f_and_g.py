@@ -39,6 +39,11 @@ EXPECTED_SUMMARIES = {
     ("other-ways", "F1.e"): "too long for the path, whose MTU is 1400 bytes",
     ("strangers-filtered", "F1.d"): "every ping got a reply, so the drops are of other traffic",
 }
+EXPECTED_CAUSES = {
+    "bound-and-not-mountable": "the node gets no answer from Ceph's monitors or OSDs",
+    "claim-stays-pending": "the driver's call hangs",
+    "osd-host-blocked": "1 of 3 OSD hosts cannot be reached",
+}
 
 
 @pytest.fixture(scope="module")
@@ -102,6 +107,7 @@ def test_storage(path, before):
         reports, path, gates, attestation, "--operator=ops", wanted=expected_with_prerequisites
     )
     assert list(run.verdicts) == gates
+    assert EXPECTED_CAUSES.get(path.stem, "") in " ".join(run.console.split()), run.console
     assert steps(reports, "make Namespace") <= steps(reports, "remove Namespace")
 
 

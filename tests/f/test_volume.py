@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
+from rke2_acceptance.components.ceph.problems import require_only_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -84,7 +85,8 @@ def test_the_driver_left_no_error_without_a_success(
     logs, names = volume.fetch_driver_logs()
     summary = summarize_csi_logs(logs, names)
     record("logs", summary)
-    require_no_findings(check_csi_errors_resolved(logs, names))
+    findings = check_csi_errors_resolved(logs, names, volume.deleted_volume)
+    require_only_warnings(record, (*findings, *volume.list_earlier_restarts()))
     errors = format_count(summary["errors of this volume"], "error")
     record(
         "observed",

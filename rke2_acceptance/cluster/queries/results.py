@@ -18,7 +18,7 @@ from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import redact_start, sanitize
+from rke2_acceptance.common.messages.text import elide_middle, redact_start, sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -54,6 +54,7 @@ _CHECKED_ANNOTATIONS: Final = frozenset(
 T = TypeVar("T")
 
 _MAX_EXCERPT_LENGTH = 300
+_MAX_SCANNED_LENGTH = 16 * _MAX_EXCERPT_LENGTH
 _MAX_COMMAND_LENGTH = 140
 _MAX_ADVISED_COMMAND_LENGTH = 500
 _SEE_EVIDENCE: Final = Diagnose("the report has the whole command")
@@ -207,11 +208,21 @@ def build_rerun_hint(request: HostCommand) -> Diagnose:
 
 
 def excerpt(text: str) -> str:
-    """Return a sanitized, truncated and quoted piece of a host's output for a message."""
-    start = str(text).strip()[: 16 * _MAX_EXCERPT_LENGTH].encode(errors="replace")
+    """Return a sanitized and quoted piece of a host's output for a message.
+
+    A long text is shortened in the middle, because an error usually ends with its reason.
+    """
+    start = str(text).strip()[:_MAX_SCANNED_LENGTH].encode(errors="replace")
     if (redacted := withhold_user_fields(start)) != start:
         text = redacted.decode()
-    return f"`{sanitize(text.strip(), _MAX_EXCERPT_LENGTH)}`" if text.strip() else "nothing"
+    text = text.strip()
+    if not text:
+        return "nothing"
+    # The end of a text that was not scanned whole may be private.
+    if not _MAX_EXCERPT_LENGTH < len(text) <= _MAX_SCANNED_LENGTH:
+        return f"`{sanitize(text, _MAX_EXCERPT_LENGTH)}`"
+    printable = sanitize(redact_start(text, len(text)), 2 * _MAX_SCANNED_LENGTH)
+    return f"`{elide_middle(printable, _MAX_EXCERPT_LENGTH, head_percent=65)}`"
 
 
 def stderr_reason(output: CommandResult) -> str:

@@ -151,9 +151,9 @@ def find_similar(word: str, choices: Iterable[str], cutoff: float = 0.6) -> str 
     return by_lowercase[matches[0]] if matches else None
 
 
-def elide_middle(text: str, limit: int) -> str:
+def elide_middle(text: str, limit: int, head_percent: int = 40) -> str:
     """Return at most `limit` characters, from the text's beginning and from its end."""
     if len(text) <= limit:
         return text
-    head = limit * 2 // 5
+    head = limit * head_percent // 100
     return f"{text[:head]}…{text[head + 1 - limit :]}"

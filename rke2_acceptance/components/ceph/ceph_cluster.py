@@ -1,4 +1,4 @@
-"""Asks Ceph for its monitors, pools and OSDs, and connects to the OSDs from the workers (F2.pre)."""
+"""Asks Ceph for its monitors, pools and OSDs, and tests the way to the OSDs (F2.pre)."""
 
 from __future__ import annotations
 

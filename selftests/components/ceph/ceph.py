@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
@@ -16,6 +17,9 @@ if TYPE_CHECKING:
 VOLUMES = "/api/v1/persistentvolumes"
 DRIVERS = "/api/v1/namespaces/kube-system/pods"
 MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
+# The output of Ceph 16.2.15 for a read-only user. One OSD is up, and one has never started.
+MONITOR_DUMP = (Path(__file__).parent / "dumps/mon.json").read_text()
+OSD_DUMP = (Path(__file__).parent / "dumps/osd.json").read_text()
 
 
 def cluster_with_rbd_host():

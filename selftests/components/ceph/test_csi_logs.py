@@ -21,6 +21,8 @@ GOOD = "I0830 03:00:02.000000       1 utils.go:1] GRPC response: {} pvc-1111"
 ABORTED = "E0830 03:00:01.000000       1 utils.go:1] GRPC error: code = Aborted pvc-1111 exists"
 LAST = "E0830 03:00:03.000000       1 utils.go:1] failed to delete image csi-vol-2222"
 OTHER = "E0830 03:00:03.000000       1 utils.go:1] failed to delete image csi-vol-22223"
+INFO = "I0830 03:00:04.000000       1 a.go:1]"
+EVENT = f'{INFO} "Event occurred" object="pvc-1111" fieldPath="" apiVersion="v1"'
 NOT_SUCCESSES = [
     "I0830 03:00:04.000000       1 a.go:1] image csi-vol-2222 could not be deleted",
     "I0830 03:00:04.000000       1 a.go:1] waiting until pvc-1111 is detached",
@@ -29,20 +31,24 @@ NOT_SUCCESSES = [
     "I0830 03:00:04.000000       1 a.go:1] delete of pvc-1111: unsuccessful",
     'I0830 03:00:04.000000       1 a.go:1] Req-ID: pvc-1111 GRPC request: {"state":"attached"}',
     "I0830 03:00:04.000000       1 a.go:1] Req-ID: pvc-1111 GRPC call: /x.Node/Mounted deleted",
-]
-SUCCESSES = [
     "I0830 03:00:04.000000       1 a.go:1] successfully created PV pvc-1111 for PVC claim-1",
     'I0830 03:00:04.000000       1 a.go:1] delete "pvc-1111": persistentvolume deleted succeeded',
     "I0830 03:00:04.000000       1 a.go:1] successfully unmounted volume (0001-x pvc-1111)",
-    'I0830 03:00:04.000000       1 a.go:1] Req-ID: pvc-1111 GRPC response: {"if":"not"}',
     "I0830 03:00:04.000000       1 a.go:1] provision claim-1 succeeded",
+    f'{EVENT} type="Warning" reason="VolumeFailedDelete" message="it is still attached"',
+    f'{EVENT} type="Warning" message="GRPC response: " type="Normal"',
+]
+SUCCESSES = [
+    'I0830 03:00:04.000000       1 a.go:1] Req-ID: pvc-1111 GRPC response: {"if":"not"}',
+    f'{EVENT} type="Normal" reason="ProvisioningSucceeded" message="not failed"',
+    f"{INFO} Event(v1.ObjectReference{{Name:\"claim-1\"}}): type: 'Normal' reason: 'Done'",
 ]
 QUOTED = 'I0830 03:00:04.000000       1 a.go:1] readyz failed: "an error" pvc-1111'
 
 
-def log(*lines):
+def log(*lines, container="csi-rbdplugin"):
     text = "".join(f"2026-08-30T03:00:0{number}.5Z {line}\n" for number, line in enumerate(lines))
-    return [PodLog("provisioner-0", parse_container_log("csi-rbdplugin", text))]
+    return [PodLog("provisioner-0", parse_container_log(container, text))]
 
 
 @pytest.mark.parametrize(
@@ -119,6 +125,22 @@ def test_a_read_only_call_does_not_resolve_the_error_of_an_unknown_call():
 def test_a_success_in_another_pod_does_not_count():
     (first,), (second,) = log(GOOD, LAST), log(GOOD)
     assert check_csi_errors_resolved([first, second], VOLUME_NAMES)
+
+
+@pytest.mark.parametrize(
+    ("container", "text", "deleted_volume", "level"),
+    [
+        ("csi-attacher", "cannot patch pvc-1111", "pvc-1111", "WARN"),
+        ("csi-attacher", "cannot patch pvc-1111", "", "FAIL"),
+        ("csi-rbdplugin", "cannot patch pvc-1111", "pvc-1111", "FAIL"),
+        ("csi-provisioner", "pvc-1111: rpc error: code = Internal", "pvc-1111", "FAIL"),
+        ("csi-provisioner", "cannot remove csi-vol-2222", "pvc-1111", "FAIL"),
+    ],
+)
+def test_a_sidecars_error_about_a_deleted_volume_warns(container, text, deleted_volume, level):
+    logs = log(GOOD) + log(f"E{INFO[1:]} {text}", container=container)
+    (finding,) = check_csi_errors_resolved(logs, VOLUME_NAMES, deleted_volume)
+    assert finding.level == level
 
 
 def test_errors_of_other_volumes_are_counted():

@@ -1,6 +1,7 @@
 """Tests of F2.pre's checks of the chart's values and of the Ceph user's Secret."""
 
 import base64
+import json
 
 import pytest
 
@@ -9,6 +10,9 @@ from rke2_acceptance.components.ceph.csi.settings import (
     CephSettings,
     CsiConfig,
     check_csi_config_complete,
+    check_csi_monitors_match,
+    check_dedicated_ceph_user,
+    parse_ceph_user,
     parse_csi_config_file,
 )
 from selftests.components.world import wetopi
@@ -73,3 +77,28 @@ def test_a_committed_key_fails_and_is_not_kept(template, key):
 def test_the_files_are_never_saved_as_evidence():
     requests = CephSettings.committed_config.first_requests(wetopi())
     assert [request.secret for request in requests] == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("recorded", "levels"),
+    [
+        (["192.168.96.10"], []),
+        (["192.168.96.10", "192.168.96.11"], []),
+        (["192.168.96.11"], ["FAIL"]),
+        (None, ["WARN"]),
+    ],
+)
+def test_the_monitors_are_compared_with_those_that_were_tested(recorded, levels):
+    findings = check_csi_monitors_match(parse(VALUES), wetopi(), [["192.168.96.10"], recorded])
+    assert [finding.level for finding in findings] == levels
+
+
+@pytest.mark.parametrize(
+    ("user_id", "is_valid"),
+    [("csi", True), ("client-csi", True), ("client.csi", False), ("csi\n", False), (" csi", False)],
+)
+def test_a_user_id_that_ceph_denies_fails(user_id, is_valid):
+    values = {"userID": user_id, "userKey": f"{KEY}\n"}
+    data = {name: base64.b64encode(value.encode()).decode() for name, value in values.items()}
+    user = parse_ceph_user(json.dumps({"metadata": {"name": "csi"}, "data": data}))
+    assert (check_dedicated_ceph_user(user) == ()) is is_valid

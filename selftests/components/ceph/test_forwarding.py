@@ -7,6 +7,7 @@ import pytest
 
 from rke2_acceptance.components.ceph.network.firewall import check_ceph_traffic_forwarded
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
+from rke2_acceptance.components.ceph.network.osd_ports import check_osd_ports_forwarded
 from rke2_acceptance.components.ceph.network.routes import Interface
 from selftests.components.gate_runner import get_check_verdict
 from selftests.components.world import wetopi
@@ -74,6 +75,7 @@ OTHER = {
     "chain": {"family": "ip", "table": "filter", "name": "FORWARD", "type": "filter",
               "hook": "forward", "prio": 0, "policy": "drop"},
 }  # fmt: skip
+HARMLESS = {"chain": OTHER["chain"] | {"policy": "accept"}}
 AT = {"family": "inet", "table": "wetopi_filter"}
 DISPATCH = {
     "map": AT | {
@@ -138,6 +140,7 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
         (ruleset(GENERAL, DROP_NODE, OUT, BACK), "FAIL"),
         (ruleset(policy="accept"), "FAIL"),
         (ruleset(GENERAL, OUT, BACK, more=[OTHER]), "FAIL"),
+        (ruleset(GENERAL, OUT, BACK, more=[HARMLESS]), "PASS"),
         (ruleset(GENERAL, [match(SADDR, LAN, "!="), *OUT[1:]], BACK), "FAIL"),
         (ruleset(GENERAL, [match({"meta": {"key": "mark"}}, 1), *OUT], BACK), "UNKNOWN"),
         (ruleset(GENERAL, [{"limit": {"rate": 9}}, *OUT], BACK), "UNKNOWN"),
@@ -172,3 +175,31 @@ def test_forwarding(rules, verdict):
         get_check_verdict(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
         == verdict
     )
+
+
+OSD_PORTS = match(TCP_DPORT, {"range": [6800, 7300]})
+WORKERS = match(SADDR, {"set": [str(worker.address) for worker in CLUSTER.workers]})
+DROP = {"drop": None}
+
+
+@pytest.mark.parametrize(
+    ("rules", "level", "message"),
+    [
+        ([GENERAL, OUT], None, ""),
+        ([GENERAL, [OSD_PORTS, *OUT]], None, ""),
+        ([GENERAL, [OSD_PORTS, WORKERS, ACCEPT]], None, ""),
+        ([GENERAL, [PORTS, *OUT]], "FAIL", "no OSD port"),
+        ([GENERAL, [OSD_PORTS, DROP], OUT], "FAIL", "no OSD port"),
+        ([OUT], "FAIL", "no OSD port"),
+        ([[match(STATE, "new"), *OUT], BACK], "FAIL", "no OSD port"),
+        ([GENERAL, [match(TCP_DPORT, {"range": [6800, 7299]}), *OUT]], "WARN", "only some"),
+        ([GENERAL, [match(TCP_DPORT, 7011), *OUT]], "WARN", "only some"),
+        ([GENERAL, [match(TCP_DPORT, 7011), DROP], OUT], "WARN", "only some"),
+        ([GENERAL, [OSD_PORTS, match(DADDR, "192.168.97.5"), ACCEPT]], "WARN", "some addresses"),
+        ([GENERAL, [match(TCP_DPORT, 6800, ">="), *OUT]], "WARN", "not checked"),
+    ],
+)
+def test_the_ports_of_the_osds(rules, level, message):
+    findings = check_osd_ports_forwarded(ruleset(*rules, more=[HARMLESS]), INTERFACES, CLUSTER)
+    assert [finding.level for finding in findings] == ([level] if level else [])
+    assert message in "".join(findings)

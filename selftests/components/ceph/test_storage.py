@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.kube.storage import StorageClass
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.ceph.ceph_cluster import parse_monitor_dump, parse_osd_dump
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
 from rke2_acceptance.components.ceph.csi.settings import (
     parse_ceph_user,
@@ -30,6 +31,7 @@ from rke2_acceptance.components.ceph.csi.volumes import (
     parse_volume,
     parse_volumes,
 )
+from selftests.components.ceph.ceph import MONITOR_DUMP, OSD_DUMP
 from selftests.components.fuzzing import ParserFuzzTests, quick
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import build_joined_world
@@ -49,6 +51,8 @@ CLASS = {
         "csi.storage.k8s.io/provisioner-secret-namespace": "kube-system",
         "csi.storage.k8s.io/node-stage-secret-name": "csi-rbd-secret",
         "csi.storage.k8s.io/node-stage-secret-namespace": "kube-system",
+        "csi.storage.k8s.io/controller-expand-secret-name": "csi-rbd-secret",
+        "csi.storage.k8s.io/controller-expand-secret-namespace": "kube-system",
     },
 }
 CLAIM = {
@@ -111,6 +115,8 @@ SAMPLES = {
     "claim": (parse_claim, json.dumps(CLAIM)),
     "volume": (parse_volume, json.dumps(VOLUME)),
     "volumes": (parse_volumes, json.dumps(VOLUMES)),
+    "monitors": (parse_monitor_dump, MONITOR_DUMP),
+    "osds": (parse_osd_dump, OSD_DUMP),
     "images": (parse_rbd_images, IMAGES),
     "trash": (parse_rbd_trash, TRASH),
     "tracked": (lambda text: parse_csi_config_file("values.yaml", text), TRACKED),
@@ -179,6 +185,17 @@ def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim():
 def test_storage_class_settings(change, message):
     verdict = {None: "UNKNOWN", "": "PASS"}.get(message, "FAIL")
     run_class_gate(json.dumps({**CLASS, **change})).expect(verdict, message or "")
+
+
+@pytest.mark.parametrize(
+    ("prefix", "verdict"),
+    [("secret", "PASS"), ("controller-expand-secret", "PASS"), ("node-expand-secret", "FAIL")],
+)
+def test_expansion_needs_its_own_secret_or_the_default_one(prefix, verdict):
+    parameters = {key: value for key, value in CLASS["parameters"].items() if "expand" not in key}
+    parameters[f"csi.storage.k8s.io/{prefix}-name"] = "another-secret"
+    parameters[f"csi.storage.k8s.io/{prefix}-namespace"] = "kube-system"
+    run_class_gate(json.dumps(CLASS | {"parameters": parameters})).expect(verdict)
 
 
 def test_missing_class_fields_take_the_api_defaults():

@@ -241,3 +241,49 @@ def test_the_gates_are_selected_together():
         with pytest.raises(InconclusiveError, match=r"F2\.bound"):
             step()
     lifecycle.close()
+
+
+class QuietDriverApi(CephApi):
+    """A fake API with empty logs, except for previous logs and those of an evicted pod."""
+
+    def _answer(self, request):
+        if not isinstance(request, KubeGet) or "/log?" not in request.path:
+            return super()._answer(request)
+        is_gone = "previous" in request.path or "evicted" in request.path
+        body = b"unable to retrieve container logs" if is_gone else b""
+        return HttpResponse(request, 200, body, AT, 0.1)
+
+
+def test_restarts_and_evictions_before_the_test_lose_no_logs():
+    evicted = driver("evicted")
+    evicted["status"]["phase"] = "Failed"
+    api = QuietDriverApi(drivers=[driver("provisioner-0", restarts=7), evicted])
+    lifecycle = VolumeLifecycle(api.trial("F2.volume"))
+    lifecycle.provision()
+    lifecycle.delete_claim()
+    logs, _ = lifecycle.fetch_driver_logs()
+    assert [log.pod for log in logs] == ["provisioner-0"]
+    (remark,) = lifecycle.list_earlier_restarts()
+    assert (remark.level, "7 times" in remark) == ("WARN", True)
+
+
+def test_the_logs_can_be_read_although_the_pool_cannot_be_listed():
+    lifecycle = VolumeLifecycle(QuietDriverApi(rbd_status=1).trial("F2.volume"))
+    lifecycle.provision()
+    with pytest.raises(InconclusiveError, match="couldn't connect"):
+        lifecycle.delete_claim()
+    _, names = lifecycle.fetch_driver_logs()
+    assert lifecycle.deleted_volume in names
+
+
+def test_a_volume_that_stays_does_not_count_as_deleted():
+    lifecycle = VolumeLifecycle(CephApi(keeps_both=True).trial("F2.volume"))
+    lifecycle.provision()
+    assert lifecycle.delete_claim()
+    assert not lifecycle.deleted_volume
+
+
+def test_the_quote_of_a_long_warning_keeps_its_reason():
+    api = CephApi(becomes=unready)
+    api.events = [("FailedMount", f"{MAP_FAILED} {'--option ' * 60}(5) Input/output error")]
+    assert "(5) Input/output error`" in run_lifecycle(api)[2]

@@ -118,6 +118,7 @@ breaking:
   ceph-rule-missing: {finds: H20.monitors, parameters: out}
   # Traffic passes for as long as the gateway, and not the other machine, wins the ARP race.
   ceph-address-claimed: {finds: H20.monitors, parameters: {wins: true}}
+  ceph-osd-blocked: {finds: H20.claim}
   volumes-not-provisioned: {finds: H20.claim}
   volumes-not-mounted: {finds: H17.not-ready}
   # Argo CD.

@@ -39,11 +39,13 @@ class Events(Observer):
     """Queries of events, sent through the VIP."""
 
     @query
-    def warnings(self, namespace: str, name: str) -> Query[tuple[str, ...]]:
+    def warnings(self, namespace: str, name: str, kind: str = "Pod") -> Query[tuple[str, ...]]:
         """Return the messages of the warning events about the named object."""
         path = f"/api/v1/namespaces/{namespace}/events"
         result = yield objects.build_list_request(
-            self.cluster, path, field_selector=f"involvedObject.name={name}"
+            self.cluster,
+            path,
+            field_selector=f"involvedObject.kind={kind},involvedObject.name={name}",
         )
         return objects.parse_response(result, parse_warning_events)
 

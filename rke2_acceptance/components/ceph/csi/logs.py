@@ -7,7 +7,13 @@ import shlex
 from collections import Counter
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, format_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Level,
+    format_findings,
+)
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_times, sanitize
@@ -19,19 +25,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.pods import PodList
 
 _ERROR_TEXT: Final = re.compile(r"rpc error: code = |GRPC error: |panic: ")
-_GRPC_RESPONSE: Final = "GRPC response: "
-# A request is never a success, whatever words it contains.
-_GRPC_REQUEST: Final = re.compile(r"GRPC (?:call|request): ")
-_SUCCESS_WORDS: Final = re.compile(
-    r"\bsuccess(?:ful(?:ly)?)?\b|\bsucceeded\b|already exists, reuse"
-    r"|\b(?:deleted|removed|unmounted|mounted|detached|attached|unmapped)\b",
-    re.IGNORECASE,
+DRIVER_CONTAINER: Final = "csi-rbdplugin"
+GRPC_LINE: Final = re.compile(
+    r"(?:ID: (?P<number>\d{1,12}) )?(?:Req-ID: \S+ )?GRPC (?P<kind>call|request|response|error): "
 )
-# `could not be mounted` and `waiting until it is deleted` do not report a success.
-_NEGATING_WORDS: Final = re.compile(
-    r"\b(?:not|no|never|cannot|unable|without|fail\w*|errors?|retry\w*|\w+n't"
-    r"|being|will|should|to be|before|until|unless|whether|if|waiting|wait)\b",
-    re.IGNORECASE,
+"""Matches the start of the lines with which the driver logs each call."""
+# The sidecars log their events in one of two formats. In both, the type precedes the free text.
+_NORMAL_EVENT: Final = re.compile(
+    r'"Event occurred"(?: (?!type=|message=)\w+="[^"]*")* type="Normal"'
+    r"|Event\(v1\.ObjectReference\{[^{}]*\}\): type: 'Normal'"
 )
 # The driver numbers its requests: `ID: 27 Req-ID: pvc-… GRPC call: /csi.v1.Node/…`.
 _CALL_ID: Final = re.compile(r"ID: (?P<number>\d{1,12}) ")
@@ -44,11 +46,14 @@ _DESCRIBE_PODS_HINT: Final = Diagnose(
 )
 
 
-def check_csi_errors_resolved(logs: Sequence[PodLog], volume_names: Iterable[str]) -> Findings:
+def check_csi_errors_resolved(
+    logs: Sequence[PodLog], volume_names: Iterable[str], deleted_volume: str = ""
+) -> Findings:
     """Return a finding for each error about the volume with no later success in the same pod.
 
     If the log shows which call failed, the response to a different call does not count as a
-    success.
+    success. If `deleted_volume` names a PersistentVolume that is known to be gone, the sidecars'
+    errors about that object are warnings, because the chart's log level hides their retries.
 
     Raises:
         InconclusiveError: the logs never mention the volume, or contain errors but no success at
@@ -62,11 +67,14 @@ def check_csi_errors_resolved(logs: Sequence[PodLog], volume_names: Iterable[str
             Finding(message, hint="raise the driver's logLevel, or read the logs by hand")
         )
     errors = tuple(
-        _describe_error(log.pod, entry)
+        _describe_retried_error(entry)
+        if _is_sidecar_error_about(entry, deleted_volume)
+        else _describe_error(log.pod, entry)
         for log in logs
         for entry in _find_unresolved_errors(log, volume_pattern)
     )
-    if errors and not any(_is_success(entry, volume_pattern) for entry in entries):
+    has_failure = any(error.level is Level.FAIL for error in errors)
+    if has_failure and not any(_is_success(entry, volume_pattern) for entry in entries):
         raise InconclusiveError(format_findings(errors, "the logs show no success at all"))
     return errors
 
@@ -106,11 +114,8 @@ def _find_unresolved_errors(log: PodLog, volume_pattern: re.Pattern[str]) -> Ite
         if _is_error(entry) and volume_pattern.search(text):
             unresolved[call, text] = entry
         elif _is_success(entry, volume_pattern):
-            succeeded_call = call if _GRPC_RESPONSE in text else ""
             unresolved = {
-                key: error
-                for key, error in unresolved.items()
-                if not _resolves_error(succeeded_call, key[0])
+                key: error for key, error in unresolved.items() if not _resolves_error(call, key[0])
             }
     return unresolved.values()
 
@@ -135,13 +140,29 @@ def _is_error(entry: LogEntry) -> bool:
 
 
 def _is_success(entry: LogEntry, volume_pattern: re.Pattern[str]) -> bool:
-    """Return whether the entry reports a successful operation on the volume."""
+    """Return whether the entry is a gRPC response or a Normal event about the volume."""
     text = entry.line.text
-    if _is_error(entry) or _GRPC_REQUEST.search(text) or not volume_pattern.search(text):
+    if _is_error(entry) or not volume_pattern.search(text):
         return False
-    return _GRPC_RESPONSE in text or bool(
-        _SUCCESS_WORDS.search(text) and not _NEGATING_WORDS.search(text)
-    )
+    if grpc := GRPC_LINE.match(text):
+        # A sidecar logs a response even for a call that has failed.
+        return grpc["kind"] == "response" and entry.container == DRIVER_CONTAINER
+    return bool(_NORMAL_EVENT.match(text))
+
+
+def _is_sidecar_error_about(entry: LogEntry, volume: str) -> bool:
+    """Return whether the error is about this PersistentVolume, and did not come from the driver."""
+    text = entry.line.text
+    if entry.container == DRIVER_CONTAINER or _CALL_ID.match(text) or _ERROR_TEXT.search(text):
+        return False
+    return bool(volume and _compile_name_pattern([volume]).search(text))
+
+
+def _describe_retried_error(entry: LogEntry) -> Finding:
+    """Build the warning for a sidecar's error that did not keep the volume from being deleted."""
+    container = sanitize(entry.container, _MAX_NAME_LENGTH)
+    message = f"the volume was deleted, although {container} logged {excerpt(entry.line.text)}"
+    return Finding(message, level=Level.WARN)
 
 
 def _describe_error(pod: str, entry: LogEntry) -> Finding:

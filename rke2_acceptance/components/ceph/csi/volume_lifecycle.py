@@ -12,15 +12,24 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Level,
+    combine_findings,
+)
 from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.events import Events
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.kube.pod_logs import PodLogs
+from rke2_acceptance.cluster.queries.kube.pods import PodList
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KUBERNETES, KubeGet, format_kube_request
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.ceph.csi.logs import require_no_lost_logs, require_no_restarts
 from rke2_acceptance.components.ceph.csi.volumes import (
     CLAIM_STEP,
@@ -46,12 +55,11 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
-    from rke2_acceptance.cluster.queries.kube.pods import PodList
     from rke2_acceptance.cluster.queries.kube.storage import Claim
     from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _NODE_PLUGIN_HINT: Final = Diagnose(
-    "kubectl -n kube-system logs -l component=nodeplugin -c csi-rbdplugin"
+    "kubectl -n kube-system logs -l component=nodeplugin -c csi-rbdplugin --tail=200"
 )
 _MOUNT_PATH: Final = "/mnt/data"
 _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
@@ -130,7 +138,7 @@ def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Finding
     A mount failure is ignored if another event shows that the mount succeeded later.
     """
     failures = [
-        f"{pod}: {excerpt(warning)}"
+        f"first warning: {excerpt(warning)}"
         for warning in warnings
         if warning.startswith(_MOUNT_FAILURE_EVENTS)
     ]
@@ -139,7 +147,8 @@ def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Finding
     return (
         Finding(
             "the pod is not running because its volume is not mounted",
-            details=failures[-1:],
+            where=f"{pod.namespace}/{pod.pod}",
+            details=failures[:1],
             hint=_NODE_PLUGIN_HINT,
         ),
     )
@@ -183,6 +192,7 @@ class VolumeLifecycle:
         self._deleted = False
         self._claimed = False
         self.needs_cleanup = False
+        self.deleted_volume = ""  # the name of the PersistentVolume, once it is known to be gone
 
     def provision(self) -> tuple[Findings, dict[str, Any]]:
         """Create a claim, wait until it is bound, and return the findings and facts.
@@ -193,7 +203,7 @@ class VolumeLifecycle:
         sandbox, cluster = self._sandbox, self._sandbox.cluster
         self.needs_cleanup = True
         sandbox.start()
-        drivers = Components(cluster, sandbox.client).csi.refresh()
+        drivers = self._list_driver_pods()
         manifest = manifests.build_volume_claim(
             sandbox.namespace, self._name, require_ceph(cluster), sandbox.run
         )
@@ -213,7 +223,9 @@ class VolumeLifecycle:
             description=f"claim {self._name} is Bound",
         )
         record: dict[str, Any] = {"seconds": round(time.monotonic() - started_at, 1)}
-        findings = check_claim_bound(claim, sandbox.get_warning_events(self._name), cluster)
+        events = Events(cluster, sandbox.client)
+        warnings = events.warnings.refresh(sandbox.namespace, self._name, "PersistentVolumeClaim")
+        findings = check_claim_bound(claim, warnings, cluster)
         if findings or claim is None:
             return findings, record
         name = sandbox.value_or_placeholder(claim.volume, "volume")
@@ -251,7 +263,12 @@ class VolumeLifecycle:
         sandbox, provisioned = self._sandbox, self._require_volume()
         pool = require_ceph(sandbox.cluster).pool
         rbd = Rbd(sandbox.cluster, sandbox.client)
-        require_image_listed(rbd.pool_contents.refresh(pool), provisioned.volume.image)
+        try:
+            require_image_listed(rbd.pool_contents.refresh(pool), provisioned.volume.image)
+        except InconclusiveError as error:
+            # Someone may check the pool by hand and accept this result. F2.e then needs the logs
+            # of the deletion.
+            return self._finish_deletion((), [str(error)])
         self._delete_and_wait("Pod", _build_pod_path(self._require_pod()))
         self._delete_and_wait(
             "PersistentVolumeClaim", build_claim_path(sandbox.namespace, self._name)
@@ -275,14 +292,26 @@ class VolumeLifecycle:
                 f"image {sandbox.value_or_placeholder(provisioned.volume.image, 'image')} is gone"
             ),
         )
-        findings = check_image_deleted(final_contents, provisioned.volume)
+        return self._finish_deletion(check_image_deleted(final_contents, provisioned.volume), [])
+
+    def _finish_deletion(self, findings: Findings, inconclusive: Sequence[str]) -> Findings:
+        """Delete what remains, and return F2.d's findings together with any failure to do so."""
         try:
             # If the image was not deleted in time, do not wait for it a second time.
             self._clean_up(wait=not findings)
         except InconclusiveError as error:
-            return combine_findings(findings, [str(error)])
+            return combine_findings(findings, [*inconclusive, str(error)])
         self._deleted = True
-        return findings
+        if not findings:
+            self.deleted_volume = self._require_volume().volume.name
+        return combine_findings(findings, inconclusive)
+
+    def list_earlier_restarts(self) -> Findings:
+        """Return a warning if containers of the driver had restarted before the claim was made."""
+        pods = self._require_volume().driver_pods.pods
+        restarts = sum(count for pod in pods for _, count in pod.restart_counts)
+        remark = f"the driver's containers had restarted {format_times(restarts)} before the test"
+        return (Finding(remark, level=Level.WARN),) if restarts else ()
 
     def fetch_driver_logs(self) -> tuple[Sequence[PodLog], tuple[str, ...]]:
         """Return the driver's logs since the claim, and the names that identify the volume."""
@@ -291,14 +320,17 @@ class VolumeLifecycle:
             raise InconclusiveError(
                 Finding("F2.d did not finish in this run", hint=_RUN_TOGETHER_HINT)
             )
-        drivers = Components(sandbox.cluster, sandbox.client).csi
-        current_pods = drivers.refresh()
+        current_pods = self._list_driver_pods()
         require_no_lost_logs(provisioned.driver_pods, current_pods)
         since = provisioned.claim.metadata.require_created() - LOG_LOOKBACK
         since_time = sandbox.value_or_placeholder(f"{since:%Y-%m-%dT%H:%M:%SZ}", "claimed")
-        sources = sandbox.get_log_sources(current_pods.pods, provisioned.driver_pods.pods)
+        # The log from before an earlier restart cannot be about this volume, and may be gone.
+        sources = [
+            replace(source, restarted=source.recently_restarted)
+            for source in sandbox.get_log_sources(current_pods.pods, provisioned.driver_pods.pods)
+        ]
         logs = PodLogs(sandbox.cluster, sandbox.client).logs_since.refresh(sources, since_time)
-        require_no_restarts(current_pods, drivers.refresh())
+        require_no_restarts(current_pods, self._list_driver_pods())
         claim, volume = provisioned.claim, provisioned.volume
         return logs, (claim.name, claim.uid, volume.name, volume.handle, volume.image)
 
@@ -328,6 +360,11 @@ class VolumeLifecycle:
         sandbox.log(CLAIM_STEP, state=state, host=KUBERNETES, space=namespace)
         if remaining and wait:
             raise InconclusiveError(format_leftover_volumes(remaining))
+
+    def _list_driver_pods(self) -> PodList:
+        """Return the driver's pods, without the finished ones that evictions leave behind."""
+        listed = Components(self._sandbox.cluster, self._sandbox.client).csi.refresh()
+        return PodList(tuple(pod for pod in listed.pods if not pod.finished))
 
     def _build_pod_spec(self, name: str) -> manifests.PodSpec:
         """Build the spec of an idle pod that mounts the test claim."""

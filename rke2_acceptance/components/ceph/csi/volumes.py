@@ -44,7 +44,9 @@ CLAIM_STEP: Final = "claim a volume"
 """The logged step after which a volume may exist. The state `done` means that none remains."""
 
 RBD_DRIVER: Final = "rbd.csi.ceph.com"
-_PROVISIONER_LOGS: Final = "kubectl -n kube-system logs -l component=provisioner --all-containers"
+_PROVISIONER_LOGS: Final = (
+    "kubectl -n kube-system logs -l component=provisioner --all-containers --tail=200"
+)
 
 
 class Volume(NamedTuple):
@@ -137,18 +139,22 @@ def _to_volume(item: PersistentVolume) -> Volume:
 
 
 def check_claim_bound(claim: Claim | None, warnings: Sequence[str], cluster: Cluster) -> Findings:
-    """Return a finding, with the last warning event, unless the claim is Bound."""
+    """Return a finding, with the first warning event, unless the claim is Bound."""
     if claim is None:
         raise InconclusiveError(Finding("the claim is gone: someone else deleted it"))
     if claim.phase == "Bound":
         return ()
     message = f"the claim is {claim.phase} after {cluster.limits.pvc_bound:g} s"
-    details = [claim.name, *(f"last warning: {excerpt(warning)}" for warning in warnings[-1:])]
-    hint = (
-        f"check the routing, the userKey, and clusterID or monitors for "
-        f"placeholders:\n{_PROVISIONER_LOGS}"
+    finding = Finding(
+        message,
+        where=str(claim),
+        expected="must be Bound",
+        details=[f"first warning: {excerpt(warning)}" for warning in warnings[:1]],
+        # The code makes the session examine the claim, as it does for health.
+        code="H20.claim",
+        hint=Diagnose(_PROVISIONER_LOGS),
     )
-    return (Finding(message, expected="must be Bound", details=details, hint=Diagnose(hint)),)
+    return (finding,)
 
 
 def require_provisioned_volume(volume: Volume | None, claim: Claim, cluster: Cluster) -> Volume:
@@ -316,4 +322,8 @@ def check_image_deleted(pool: PoolContents, volume: Volume) -> Findings:
     else:
         return ()
     details = [f"image {excerpt(volume.image)} of volume {excerpt(volume.name)}"]
-    return (Finding(f"the deleted claim's image {message}", details=details, hint=Diagnose(hint)),)
+    finding = Finding(f"the deleted claim's image {message}", details=details, hint=Diagnose(hint))
+    if volume.image in pool.images and not volume.is_retained:
+        # The code makes the session examine the volume, as it does for health.
+        finding = Finding(finding, where=volume.name, code="H20.released")
+    return (finding,)

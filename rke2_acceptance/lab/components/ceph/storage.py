@@ -44,6 +44,8 @@ class StorageState:
     secret_format_overrides: dict[tuple[str, str], str] = field(default_factory=dict)
     # The device that a pod mounts for a volume.
     device: str = "/dev/rbd0"
+    # The number of calls that the driver has logged.
+    driver_calls: int = 0
     can_provision: bool = True
     can_mount: bool = True
     retains_images: bool = False

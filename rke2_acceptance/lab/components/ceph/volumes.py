@@ -1,5 +1,10 @@
-"""A simulation of Ceph's CSI driver, which provisions, mounts and deletes volumes."""
+"""A simulation of Ceph's CSI driver, which provisions, mounts and deletes volumes.
 
+It logs what the chart's default levels show: every call of the driver, but only the events and the
+errors of its sidecars.
+"""
+
+import json
 from collections.abc import Iterator
 from functools import partial
 
@@ -54,7 +59,16 @@ def _provision_volume(world: World, store: ObjectStore, namespace: str, name: st
         return
     storage, metadata = world.storage, claim["metadata"]
     volume = f"pvc-{metadata['uid']}"
+    log_create = partial(_log_call, world, store, "CreateVolume", volume)
+    _log_event(
+        world,
+        store,
+        claim,
+        "Provisioning",
+        f'External provisioner is provisioning volume for claim "{namespace}/{name}"',
+    )
     if not storage.can_provision:
+        log_create()
         message = (
             f"failed to provision volume with StorageClass "
             f'"{storage_class["metadata"]["name"]}": rpc '
@@ -63,27 +77,19 @@ def _provision_volume(world: World, store: ObjectStore, namespace: str, name: st
         events.record_event(
             world, store, claim, "ProvisioningFailed", message, source=_EVENT_SOURCE
         )
-        _write_provisioner_log(world, store, "csi-provisioner", "E", f"{name}: {message}")
+        _log_event(world, store, claim, "ProvisioningFailed", message)
+        error = f'error syncing claim "{metadata["uid"]}": {message}'
+        _write_provisioner_log(world, store, "csi-provisioner", "E", error)
         return
     image_id = world.seed.derive_uuid("image", metadata["uid"])
     image, handle = f"csi-vol-{image_id}", f"0001-0024-{CEPH_FSID}-0000000000000002-{image_id}"
     storage.images.append(image)
-    log_prefix = f"ID: 27 Req-ID: {volume} GRPC "
     if storage.logs_transient_errors:
         message = f"an operation with the given Volume ID {volume} already exists"
-        _write_provisioner_log(
-            world,
-            store,
-            _DRIVER_CONTAINER,
-            "E",
-            f"{log_prefix}error: rpc error: code = Aborted desc = {message}",
-        )
-    _write_provisioner_log(world, store, _DRIVER_CONTAINER, "I", f"{log_prefix}call: CreateVolume")
-    _write_provisioner_log(
-        world, store, _DRIVER_CONTAINER, "I", f"{log_prefix}response: volume_id {handle}"
-    )
-    text = f"successfully created PV {volume} for PVC {name} and csi volume name {handle}"
-    _write_provisioner_log(world, store, "csi-provisioner", "I", text)
+        log_create(error=f"code = Aborted desc = {message}")
+    log_create(response={"volume": {"volume_context": {"imageName": image}, "volume_id": handle}})
+    message = f"Successfully provisioned volume {volume}"
+    _log_event(world, store, claim, "ProvisioningSucceeded", message)
     store.put(_build_volume(world, claim, storage_class, image, handle))
     claim["spec"]["volumeName"] = volume
     claim["status"] = {"phase": "Bound", "accessModes": claim["spec"].get("accessModes", [])}
@@ -124,7 +130,7 @@ def _release_volume(world: World, store: ObjectStore, claim: KubeObject) -> None
         volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete" or world.storage.retains_images
     )
     if not retained:
-        _remove_image(world, store, volume["metadata"]["name"], volume["spec"]["csi"])
+        _remove_image(world, store, volume["spec"]["csi"])
     if retained or world.storage.retains_volumes:
         volume["status"]["phase"] = "Released"
         store.put(volume)
@@ -132,22 +138,19 @@ def _release_volume(world: World, store: ObjectStore, claim: KubeObject) -> None
         apiwrites.finalize_deletion(world, store, volume)
 
 
-def _remove_image(world: World, store: ObjectStore, name: str, csi: KubeObject) -> None:
+def _remove_image(world: World, store: ObjectStore, csi: KubeObject) -> None:
     """Remove a volume's image from the pool and apply the faults that affect removal."""
     storage, image = world.storage, csi["volumeAttributes"]["imageName"]
     storage.images.remove(image)
     storage.trash += [image] if storage.moves_images_to_trash else []
     storage.images_being_removed += [image] if storage.interrupts_image_removal else []
     storage.volume_contents.pop(csi["volumeHandle"], None)
+    log_delete = partial(_log_call, world, store, "DeleteVolume", csi["volumeHandle"])
     if storage.cleanup_fails:
-        text = f"ID: 31 Req-ID: {name} failed to delete omap of image {image}: rados: ret=-110"
-        _write_provisioner_log(world, store, _DRIVER_CONTAINER, "E", text)
+        log_delete(error="code = Internal desc = rados: ret=-110, Connection timed out")
     else:
-        text = f"persistent volume {name} with image {image} deleted"
-        _write_provisioner_log(world, store, "csi-provisioner", "I", text)
-    for pod in (
-        store.select("Pod", labels=_PROVISIONER_LABELS)[:1] if storage.driver_restarts else ()
-    ):
+        log_delete(response={})
+    for pod in _list_provisioners(store)[:1] if storage.driver_restarts else ():
         for status in pod["status"]["containerStatuses"]:
             if status["name"] == _DRIVER_CONTAINER:
                 container = world.containers.get_or_create(world, pod, _DRIVER_CONTAINER)
@@ -218,11 +221,56 @@ def _iterate_claim_mounts(
             yield paths[entry["name"]], store.get(_VOLUME_KIND, "", volume) if volume else None
 
 
+def _log_call(
+    world: World,
+    store: ObjectStore,
+    method: str,
+    request_id: str,
+    *,
+    response: KubeObject | None = None,
+    error: str = "",
+) -> None:
+    """Log one call of the driver. Without a response or an error, the call hangs."""
+    world.storage.driver_calls += 1
+    prefix = f"ID: {world.storage.driver_calls} Req-ID: {request_id} GRPC"
+    write = partial(_write_provisioner_log, world, store, _DRIVER_CONTAINER)
+    id_field = "name" if method == "CreateVolume" else "volume_id"
+    write("I", f"{prefix} call: /csi.v1.Controller/{method}")
+    write("I", f'{prefix} request: {{"{id_field}":"{request_id}","secrets":"***stripped***"}}')
+    if error:
+        write("E", f"{prefix} error: rpc error: {error}")
+    elif response is not None:
+        write("I", f"{prefix} response: {json.dumps(response, separators=(',', ':'))}")
+
+
+def _log_event(
+    world: World, store: ObjectStore, claim: KubeObject, reason: str, message: str
+) -> None:
+    """Log an event about a claim as the provisioner's sidecar does."""
+    fields = {
+        "object": f"{claim['metadata']['namespace']}/{claim['metadata']['name']}",
+        "fieldPath": "",
+        "kind": _CLAIM_KIND,
+        "apiVersion": "v1",
+        "type": "Warning" if reason == "ProvisioningFailed" else "Normal",
+        "reason": reason,
+        "message": message,
+    }
+    text = " ".join(f"{key}={json.dumps(value)}" for key, value in fields.items())
+    _write_provisioner_log(world, store, "csi-provisioner", "I", f'"Event occurred" {text}')
+
+
+def _list_provisioners(store: ObjectStore) -> list[KubeObject]:
+    """Return the running provisioner pods. The first one is the leader."""
+    pods = store.select("Pod", labels=_PROVISIONER_LABELS)
+    return [pod for pod in pods if pod["status"].get("phase") == "Running"]
+
+
 def _write_provisioner_log(
     world: World, store: ObjectStore, container: str, level: str, text: str
 ) -> None:
     """Append a klog line to the log of a container in the first provisioner pod."""
-    pods = store.select("Pod", labels=_PROVISIONER_LABELS)
+    pods = _list_provisioners(store)
     if pods and not world.storage.logging_disabled:
         now = world.now()
         line = f"{level}{now:%m%d %H:%M:%S.%f}       1 utils.go:240] {text}"

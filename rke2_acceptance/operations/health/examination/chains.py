@@ -52,6 +52,7 @@ _EXAMINERS: Final[dict[Kind, Callable[[ObjectReader, str], Step | None]]] = {
     Kind.SERVICE: workload_steps.examine_service,
     Kind.API_SERVICE: workload_steps.examine_api_service,
     Kind.CLAIM: storage_steps.examine_claim,
+    Kind.VOLUME: storage_steps.examine_volume,
     Kind.ATTACHMENT: storage_steps.examine_attachment,
     Kind.NODE: node_steps.examine_node,
     Kind.TAINT: node_steps.examine_taint,

@@ -121,6 +121,7 @@ class ObjectReader:
     usage: Usage = field(default_factory=Usage)
     _failed_lists: set[type] = field(default_factory=set)
     _unreachable_kubelets: set[str] = field(default_factory=set)
+    _shared_logs: dict[tuple[str, str], ContainerLog] = field(default_factory=dict)
 
     @cached_property
     def pods(self) -> dict[str, PodSummary]:
@@ -238,6 +239,13 @@ class ObjectReader:
             raise InconclusiveError(f"its last lines exceed {MAX_LOG_BYTES // 1024} KiB")
         command = pod.format_logs_command(container, previous=previous)
         return ContainerLog(result.body.decode(errors="replace"), command)
+
+    def read_shared_log(self, pod: PodSummary, container: ContainerStatus) -> ContainerLog:
+        """Return a current log that many failures need, and count it against the limits once."""
+        key = (str(pod), container.name)
+        if key not in self._shared_logs:
+            self._shared_logs[key] = self.read_log(pod, container, previous=False)
+        return self._shared_logs[key]
 
     def _request_log(
         self, pod: PodSummary, container: ContainerStatus, *, previous: bool

@@ -15,6 +15,10 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.journal import LogEntry
 from rke2_acceptance.operations.health.causes import workload_cause
+from rke2_acceptance.operations.health.examination.ceph_steps import (
+    quote_rbd_driver,
+    quote_rbd_events,
+)
 from rke2_acceptance.operations.health.examination.context_steps import (
     compare_kernels,
     suspect_network_policy,
@@ -39,7 +43,10 @@ from rke2_acceptance.operations.health.examination.steps import (
     list_warnings,
     match_pods,
 )
-from rke2_acceptance.operations.health.examination.storage_steps import follow_volumes
+from rke2_acceptance.operations.health.examination.storage_steps import (
+    follow_volumes,
+    list_rbd_handles,
+)
 from rke2_acceptance.operations.health.examination.subjects import Kind, Subject
 from rke2_acceptance.operations.health.sandboxes import CNI_AGENT, CREATING_REASONS
 from rke2_acceptance.operations.health.state_rules import list_nodes_without_proxy
@@ -244,6 +251,12 @@ def _examine_events(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
         current = [event.without_output() for event in current]
         states = [state.without_output() for state in states]
     reasons = [state.message for state in states if state.reason != "CrashLoopBackOff"]
+    waits_for_volume = any(_VOLUME_ERROR.fullmatch(event.reason.lower()) for event in current)
+    if waits_for_volume and (handles := list_rbd_handles(reader, pod)):
+        quote_rbd_events(step, current, command)
+        quote_rbd_driver(reader, step, handles, pod.node)
+        if step.quotes:
+            return
     step.add_messages("event", list_warnings(current), command)
     step.add_messages("status", [*reasons, pod.reason], command)
 

@@ -3,9 +3,21 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.kube.storage import Claim, StorageClass, VolumeAttachment
+from rke2_acceptance.cluster.queries.kube.storage import (
+    Claim,
+    PersistentVolume,
+    StorageClass,
+    VolumeAttachment,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.operations.health.examination.ceph_steps import (
+    is_rbd_driver,
+    quote_rbd_driver,
+    quote_rbd_events,
+)
 from rke2_acceptance.operations.health.examination.steps import (
     Step,
     follow_error,
@@ -39,7 +51,13 @@ def examine_claim(reader: ObjectReader, name: str) -> Step | None:
     command = claim.metadata.kubectl("describe", "pvc")
     events = step.read_events(reader, Claim.kind_name, claim.metadata, claim.uid)
     waits = [event.summary for event in events if event.reason in _WAITING_REASONS]
-    step.add_messages("event", list_warnings(events) or waits, command)
+    driver = _find_provisioner(reader, claim)
+    if is_rbd_driver(driver):
+        quote_rbd_events(step, events, command)
+        names = [f"pvc-{claim.uid}", *_VOLUME_NAME.findall(step.error_text)]
+        quote_rbd_driver(reader, step, names)
+    if not step.quotes:
+        step.add_messages("event", list_warnings(events) or waits, command)
     step.leads += follow_error(reader, step)
     if step.is_conclusive:
         return step
@@ -47,8 +65,41 @@ def examine_claim(reader: ObjectReader, name: str) -> Step | None:
     volumes = tuple(_VOLUME_NAME.findall(step.error_text))
     helpers = [pod for pod in reader.platform_pods if pod.name.endswith(volumes)]
     step.leads += lead_to_pods(reader, helpers)
-    if storage_class := reader.find_object(claim.spec.storage_class_name or "", StorageClass):
-        step.leads += _lead_to_driver(reader, storage_class.provisioner)
+    step.leads += _lead_to_driver(reader, driver)
+    return step
+
+
+def _find_provisioner(reader: ObjectReader, claim: Claim) -> str:
+    """Return the driver of the claim's StorageClass, or "" if that is not known."""
+    with suppress(InconclusiveError):
+        if storage_class := reader.find_object(claim.spec.storage_class_name or "", StorageClass):
+            return storage_class.provisioner
+    return ""
+
+
+def list_rbd_handles(reader: ObjectReader, pod: PodSummary) -> list[str]:
+    """Return the IDs by which Ceph's driver logs the pod's volumes, if they are all its own."""
+    handles = []
+    with suppress(InconclusiveError):
+        for name in pod.claims:
+            claim = reader.find_object(f"{pod.namespace}/{name}", Claim)
+            volume = reader.find_object(claim.volume, PersistentVolume) if claim else None
+            if volume is None or not is_rbd_driver(volume.spec.csi.driver):
+                return []
+            handles.append(volume.spec.csi.volume_handle)
+    return handles
+
+
+def examine_volume(reader: ObjectReader, name: str) -> Step | None:
+    """Return why Ceph's driver has not deleted a released volume, if anything shows that."""
+    volume = reader.find_object(name, PersistentVolume)
+    if volume is None or not is_rbd_driver(volume.spec.csi.driver):
+        return None
+    step = Step(f"volume {name}", (f"H20.released {name}",), has_failed=False)
+    events = step.read_events(reader, PersistentVolume.kind_name, volume.metadata, volume.uid)
+    quote_rbd_events(step, events, volume.metadata.kubectl("describe", "pv"))
+    quote_rbd_driver(reader, step, [volume.spec.csi.volume_handle])
+    step.leads += _lead_to_driver(reader, volume.spec.csi.driver)
     return step
 
 

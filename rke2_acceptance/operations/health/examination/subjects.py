@@ -34,6 +34,7 @@ class Kind(Enum):
     SERVICE = auto()
     API_SERVICE = auto()
     CLAIM = auto()
+    VOLUME = auto()
     ATTACHMENT = auto()
     NODE = auto()
     TAINT = auto()
@@ -63,6 +64,7 @@ _KINDS_BY_CODE: Final = {
     "H18.no-leader": Kind.COMPONENT,
     "H20.attachment": Kind.ATTACHMENT,
     "H20.claim": Kind.CLAIM,
+    "H20.released": Kind.VOLUME,
     "H22.unavailable": Kind.API_SERVICE,
     "H31.no-endpoint": Kind.SERVICE,
 }

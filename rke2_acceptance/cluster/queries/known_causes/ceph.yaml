@@ -1,0 +1,108 @@
+# Known causes: the volumes of Ceph's RBD driver.
+# __init__.py describes the format.
+
+default_logs: [cluster]
+
+# Ceph refuses.
+ceph-login-refused:
+  match: ['rados: ret=-13\b', 'connecting failed: rados: ret=-1\b', 'rbd: map failed: \(13\)']
+  meaning: Ceph refuses the driver's login, so the user or the key is wrong, or the user has no caps for the monitors
+  repair: Compare the driver's Secret with Ceph's entry for that user. The userID must have no `client.` prefix and no final newline. Recreate the Secret if they differ, and never commit the key.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi:internal/util/conn_pool.go
+ceph-not-permitted:
+  match: ['(rados|rbd): ret=-1\b', 'rbd: ret=-13\b', 'rbd: map failed: \(1\)']
+  meaning: the Ceph user's caps do not permit this operation in the pool or its RADOS namespace
+  repair: Have Ceph's administrator check the user's caps. It needs `profile rbd` for mon, and `profile rbd pool=POOL` for osd and mgr, for a data pool too. If the caps name a namespace, set the same `radosNamespace` in the driver's csiConfig.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi#4388
+ceph-full:
+  match: ['(rados|rbd): ret=-(28|122)\b']
+  meaning: the Ceph pool is full or has reached its quota
+  repair: Run `ceph health detail` and `ceph df detail` on a Ceph host. Have Ceph's administrator add space or raise the quota.
+  effects: [harmless]
+  source: ceph/ceph-csi:internal/rbd/rbd_util.go
+ceph-image-in-use:
+  match: ['rbd (image )?\S+ is still being used']
+  meaning: another client still has the RBD image open, usually the node on which the pod ran before
+  repair: Find that client with `rbd status POOL/IMAGE` on a Ceph host. If its node is down, bring it back. Do not force the image free while that client may still write.
+  effects: [starts]
+  source: ceph/ceph-csi:internal/rbd/rbd_attach.go
+
+# A parameter is invalid.
+ceph-cluster-id:
+  match: ['failed to fetch monitor list|(missing|error fetching) configuration for cluster id|clusterid must be set']
+  meaning: the driver's configuration has no monitors for the StorageClass's clusterID
+  repair: Use the same clusterID in the StorageClass and in the chart's csiConfig, and list the monitors there. Check that the ConfigMap ceph-csi-config has that entry, as valid JSON.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi:internal/util/csiconfig.go
+ceph-pool-missing:
+  match: ['not found in ceph cluster', 'pool not found.*rados: ret=']
+  meaning: Ceph has no pool with the name that the StorageClass gives
+  repair: Compare the class's `pool` with `ceph osd pool ls` on a Ceph host. Have the pool created and initialized, or correct the class.
+  effects: [changes-etcd]
+  source: rook/rook#7362
+ceph-secret-incomplete:
+  match: ['provided secret is empty|missing (id|key) field \S+ in secrets|stage secrets cannot be nil']
+  meaning: the Ceph driver gets no Secret for this operation, or one without userID and userKey
+  repair: Check that the StorageClass names the Secret and its namespace for provisioner, node-stage and controller-expand, and that the Secret has both fields. An existing volume keeps the references with which it was created.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi:internal/util/credentials.go
+ceph-connection-settings:
+  match: ['connecting failed: rados: ret=-(2|5|22)\b']
+  meaning: the Ceph client cannot use the monitors' addresses or the key that it was given
+  repair: Check that each monitor in csiConfig is an address or a name that resolves, and that the key in the Secret is whole and was encoded in base64 exactly once.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi:internal/util/conn_pool.go
+
+# Ceph does not answer.
+ceph-unreachable:
+  match: ['(rados|rbd): ret=-(101|110|113)\b', 'exit status (101|110|113)\) occurred while running rbd', 'rbd: map failed: \((101|110|113)\)']
+  meaning: the node gets no answer from Ceph's monitors or OSDs
+  repair: Check that the node reaches the monitors on ports 3300 and 6789, and every OSD host on ports 6800 to 7300, including the return route and the MTU. If only mapping fails, read the libceph lines of `dmesg` on the node, because a kernel that lacks Ceph's features or protocol also times out.
+  effects: [harmless]
+  source: ceph/ceph-csi:internal/rbd/rbd_attach.go
+
+# The node cannot map the image.
+ceph-kernel-module:
+  match: ['failed to load rbd kernel module|module rbd not found|could not insert .rbd\b']
+  meaning: the driver cannot load the kernel's rbd module on the node
+  repair: Run `modprobe rbd` on the node, and list the module in /etc/modules-load.d. If it is missing, install the modules of the running kernel.
+  effects: [harmless]
+  source: ceph/ceph-csi:internal/rbd/rbd_util.go
+ceph-image-features:
+  match: ['rbd image feature set mismatch|unsupported krbd feature']
+  meaning: the node's kernel does not support a feature of the RBD image
+  repair: Use only `layering` in the StorageClass's imageFeatures, which applies to new volumes, or use a newer kernel.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi:internal/rbd/nodeserver.go
+ceph-map-failed:
+  match: ['rbd: map failed']
+  meaning: the node cannot map the RBD image, for example because its kernel lacks a feature that Ceph requires
+  repair: Read the libceph and rbd lines of `dmesg` on the pod's node, which give the reason. A feature set mismatch needs a newer kernel. Also check the class's mapOptions and mounter.
+  effects: [harmless]
+  source: ceph/ceph-csi#2397
+
+# Every CSI driver has these errors. They belong to no log, and `ceph_steps.py` tries them only for
+# a volume of the RBD driver.
+ceph-secret-unreadable:
+  match: ['error getting secret|failed to (get|find the) secret']
+  logs: []
+  meaning: the Secret that the StorageClass names for the Ceph driver does not exist or may not be read
+  repair: Create the Secret under the quoted name and namespace, or correct the class. If the error says forbidden, restore the chart's RBAC rules.
+  effects: [changes-etcd]
+  source: kubernetes-csi/external-provisioner:pkg/controller/controller.go
+ceph-invalid-parameter:
+  match: ['code = invalidargument', 'rbd: ret=-(22|95)\b']
+  logs: []
+  meaning: the driver or Ceph rejects a parameter of the StorageClass or of the claim
+  repair: Correct what the error names. If it names nothing, check imageFeatures and the pool, because an erasure-coded pool can only be a dataPool, with overwrites allowed. A class has to be created again to change its parameters.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi:internal/rbd/controllerserver.go
+ceph-hang:
+  match: ['code = deadlineexceeded', 'an operation with the given volume id \S+ already exists']
+  logs: []
+  meaning: the driver's call hangs, usually because it cannot reach an OSD or a monitor, or because the pool is not active
+  repair: Check that the nodes and the provisioner's pods reach the monitors, and every OSD host on ports 6800 to 7300, including the return route and the MTU. On a Ceph host, check `ceph health detail` for inactive or full pools, and that the pool was initialized with `rbd pool init`.
+  effects: [harmless]
+  source: ceph/ceph-csi#4009

@@ -1,0 +1,122 @@
+"""Finds the first specific error about a volume of Ceph's RBD driver, in events and in its log."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.known_causes import get_cause, normalize_line
+from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
+from rke2_acceptance.cluster.queries.log_lines import parse_log_line
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.ceph.csi.logs import DRIVER_CONTAINER, GRPC_LINE
+from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER
+from rke2_acceptance.operations.health.examination.explain import summarize_reason
+from rke2_acceptance.operations.health.examination.pod_reduction import reduce_messages
+from rke2_acceptance.operations.health.examination.reduction import Strength
+from rke2_acceptance.operations.health.examination.steps import list_warnings, match_pods
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from rke2_acceptance.cluster.queries.kube.events import Event
+    from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
+    from rke2_acceptance.operations.health.examination.reduction import DecisiveLine
+    from rke2_acceptance.operations.health.examination.steps import Step
+
+_DRIVER_WORKLOAD: Final = re.compile(r".*/.*(csi.*rbd|rbd.*csi|ceph-csi).*")
+_MAX_PODS: Final = 3
+_CURRENT_PERIOD: Final = timedelta(minutes=10)
+"""An error that lasts is reported again within this time, which is twice the longest back-off."""
+_RETRY: Final = "code = aborted"
+"""The driver answers a retry with this code for as long as the first call is still running."""
+_GENERIC_CAUSES: Final = {
+    "ceph-secret-unreadable": Strength.KNOWN_ERROR,
+    "ceph-invalid-parameter": Strength.KNOWN_ERROR,
+    "ceph-hang": Strength.HINT,
+}
+
+
+def is_rbd_driver(driver: str) -> bool:
+    """Return whether this is Ceph's RBD driver. Rook puts its namespace before the name."""
+    return driver.endswith(RBD_DRIVER)
+
+
+def quote_rbd_events(step: Step, events: Sequence[Event], command: str) -> None:
+    """Add the current warnings among these events. Of equally specific ones, the first leads."""
+    warnings = [event for event in reversed(events) if event.type == "Warning"]
+    current = [
+        event
+        for event in warnings
+        if warnings[-1].occurred_at - event.occurred_at < _CURRENT_PERIOD
+    ]
+    step.add_quotes(f"event of {step.label}", _rate_errors(list_warnings(current)), command)
+
+
+@without_traceback
+def quote_rbd_driver(
+    reader: ObjectReader, step: Step, names: Sequence[str], node: str | None = None
+) -> None:
+    """Add what the provisioners, or this node's plugin, have logged about the named volume."""
+    pods = [
+        pod
+        for pod in match_pods(reader, _DRIVER_WORKLOAD, node)
+        if pod.ready and "cephfs" not in pod.name and (pod.owner == "DaemonSet") == bool(node)
+    ]
+    container = ContainerStatus(DRIVER_CONTAINER, ready=True)
+    unread = []
+    for pod in pods[:_MAX_PODS]:
+        if step.is_conclusive:
+            return
+        try:
+            log = reader.read_shared_log(pod, container)
+        except InconclusiveError as error:
+            unread.append(f"the log of pod {pod} was not read: {summarize_reason(error)}")
+            continue
+        texts = [text for text in log.text.splitlines() if any(name in text for name in names)]
+        step.add_quotes(f"pod {pod} ({DRIVER_CONTAINER})", _reduce_calls(texts), log.command)
+    step.notes += unread[:1]
+
+
+def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:
+    """Return the errors since the driver's last response, and a call that has not returned."""
+    errors = []
+    calls = {}
+    unanswered = {}
+    for line in map(parse_log_line, texts):
+        match = GRPC_LINE.match(line.text)
+        if match is None:
+            # A healthy driver logs errors too, such as `omap not found` for a pool's first volume.
+            rated = _rate_errors([line.text]) if line.is_error else ()
+            errors += [error for error in rated if error.cause]
+        elif match["kind"] == "call":
+            calls[match["number"]] = line.text
+        elif match["kind"] == "request":
+            # Only a log level that shows requests also shows responses.
+            unanswered[match["number"]] = calls.get(match["number"], "")
+        else:
+            unanswered.pop(match["number"], None)
+            errors = [*errors, *_rate_errors([line.text])] if match["kind"] == "error" else []
+    # The gate's limit can end before the provisioner's timeout has produced any error.
+    hang = get_cause("ceph-hang")
+    for call in reduce_messages(list(unanswered.values())[:1]):
+        quote = f"{call.quote} (no response follows)"
+        errors.append(replace(call, quote=quote, strength=Strength.HINT, cause=hang))
+    return sorted(errors, key=lambda error: error.strength)[:1]
+
+
+def _rate_errors(messages: Iterable[str]) -> Iterator[DecisiveLine]:
+    """Yield each error with its cause. A timeout ranks below other errors, and a retry below it."""
+    for message in messages:
+        key = normalize_line(message)
+        name = next((name for name in _GENERIC_CAUSES if get_cause(name).match.matches(key)), "")
+        for line in reduce_messages([message]):
+            if name and line.strength >= Strength.SYMPTOM:
+                strength = Strength.EFFECT if _RETRY in key else _GENERIC_CAUSES[name]
+                yield replace(line, cause=get_cause(name), strength=strength)
+            # The kubelet's own timeout says only that it is waiting for the volume.
+            elif line.strength is not Strength.HINT:
+                yield line

@@ -117,7 +117,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     statement: Callable[[], Attestation],
     record: Record,
     checkouts: Checkouts,
-    fact: Callable[[str, str], Any],
+    recorded_facts: Callable[[str], Sequence[Mapping[str, Any]]],
 ) -> None:
     """Runbook F2: placeholders replaced by reviewed PR; dedicated user, never admin, and pool.
 
@@ -130,7 +130,8 @@ def test_the_driver_may_be_installed_with_what_there_is(
         lambda: check_dedicated_ceph_user(ceph_settings.user.refresh()),
     )
     require_no_findings(findings)
-    tested_monitors = [fact("F1.3300", "monitors"), fact("F1.6789", "monitors")]
+    histories = [recorded_facts("F1.3300"), recorded_facts("F1.6789")]
+    tested_monitors = [history[-1].get("monitors") if history else None for history in histories]
     monitor_findings = check_csi_monitors_match(config, cluster, tested_monitors)
     require_no_findings(monitor_findings)
     require_no_findings(check_checkout_on_clean_main(checkouts.infrastructure().checkout, cluster))

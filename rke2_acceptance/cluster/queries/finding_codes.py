@@ -20,8 +20,6 @@ class FindingCode(StrEnum):
     """The state of a roll does not allow this step or node, and the hint says what comes first."""
     SIGN_OFF_REQUIRED = "sign-off-required"
     """The gate needs an attestation, and none was given."""
-    KEY_COMMITTED = "key-committed"
-    """A key is in a Git repository, so it is exposed and has to be replaced."""
     ATTESTATION_REJECTED = "attestation-rejected"
     """The attestation that was given does not contain what the gate requires."""
     NOT_AUTHORIZED = "not-authorized"

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.components.ceph.csi.settings import (
     CephSettings,
     CsiConfig,
@@ -70,7 +70,7 @@ def test_the_advice_is_never_to_fill_in_the_key(value):
 def test_a_committed_key_fails_and_is_not_kept(template, key):
     config = parse(template % key)
     findings = check_csi_config_complete(config)
-    assert findings[0].code == FindingCode.KEY_COMMITTED
+    assert findings[0].shows == Cause.EXPOSED_KEY
     assert key not in repr((config, findings))
 
 

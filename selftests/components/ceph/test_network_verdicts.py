@@ -8,9 +8,12 @@ import pytest
 from rke2_acceptance.cluster.queries.host.iproute import parse_next_hops
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.attestations import Attestation
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.network.address_conflicts import (
+    ArpReplies,
     check_address_as_attested,
+    check_no_address_conflict,
     get_attested_address,
     require_carrier,
 )
@@ -235,3 +238,11 @@ def test_an_interface_without_carrier_is_inconclusive(flags, verdict):
     (interface,) = parse_interfaces(json.dumps(links))
     assert interface.up
     assert get_check_verdict(lambda: require_carrier(interface) or ()) == verdict
+
+
+def test_an_address_conflict_is_marked_so_that_it_cannot_be_accepted():
+    replies = ArpReplies(
+        reply_count=1, address=IPv4Address("192.168.96.31"), mac_addresses=("bc:24:11:66:66:66",)
+    )
+    (finding,) = check_no_address_conflict(replies)
+    assert finding.shows == Cause.DUPLICATE_ADDRESS

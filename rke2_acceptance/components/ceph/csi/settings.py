@@ -32,6 +32,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_executed,
     require_success,
 )
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.ceph.ceph_cluster import (
@@ -263,13 +264,12 @@ def _check_no_keys(config: CsiConfig) -> Problems:
             yield Finding(
                 f"{file.path}:{number} contains a Ceph key",
                 expected="must never be committed",
-                code=FindingCode.KEY_COMMITTED,
                 fix=(
                     "have Ceph's administrator replace the key, because it stays in Git's history",
                     removal,
                     "put the new key only into the Secret",
                 ),
-            )
+            ).copy_with(shows=Cause.EXPOSED_KEY)
         for number in file.key_setting_lines:
             yield Finding(
                 f"{file.path}:{number} has a setting for the Ceph key",

@@ -43,6 +43,7 @@ from rke2_acceptance.components.ceph.csi.volumes import (
     check_image_deleted,
     filter_volumes_by_namespace,
     format_leftover_volumes,
+    format_object_cause,
     require_image_listed,
     require_provisioned_volume,
 )
@@ -147,7 +148,7 @@ def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Finding
     return (
         Finding(
             "the pod is not running because its volume is not mounted",
-            where=f"{pod.namespace}/{pod.pod}",
+            cause=format_object_cause("Pod", f"{pod.namespace}/{pod.pod}"),
             details=failures[:1],
             hint=_NODE_PLUGIN_HINT,
         ),

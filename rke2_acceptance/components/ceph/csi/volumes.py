@@ -101,6 +101,11 @@ class Volumes(Observer):
         )
 
 
+def format_object_cause(kind: str, name: str) -> str:
+    """Return the cause of a finding that makes the session examine this object, as health would."""
+    return f"{kind} {name}"
+
+
 def build_claim_path(namespace: str, name: str) -> str:
     """Return the API path of a PersistentVolumeClaim."""
     return Claim.path_of(name, namespace)
@@ -147,11 +152,9 @@ def check_claim_bound(claim: Claim | None, warnings: Sequence[str], cluster: Clu
     message = f"the claim is {claim.phase} after {cluster.limits.pvc_bound:g} s"
     finding = Finding(
         message,
-        where=str(claim),
         expected="must be Bound",
         details=[f"first warning: {excerpt(warning)}" for warning in warnings[:1]],
-        # The code makes the session examine the claim, as it does for health.
-        code="H20.claim",
+        cause=format_object_cause(Claim.kind_name, str(claim)),
         hint=Diagnose(_PROVISIONER_LOGS),
     )
     return (finding,)
@@ -324,6 +327,6 @@ def check_image_deleted(pool: PoolContents, volume: Volume) -> Findings:
     details = [f"image {excerpt(volume.image)} of volume {excerpt(volume.name)}"]
     finding = Finding(f"the deleted claim's image {message}", details=details, hint=Diagnose(hint))
     if volume.image in pool.images and not volume.is_retained:
-        # The code makes the session examine the volume, as it does for health.
-        finding = Finding(finding, where=volume.name, code="H20.released")
+        cause = format_object_cause(PersistentVolume.kind_name, volume.name)
+        finding = Finding(finding, cause=cause)
     return (finding,)

@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_executed,
     require_known,
 )
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
@@ -186,8 +187,5 @@ def check_no_address_conflict(replies: ArpReplies) -> Findings:
     """Return a finding if another machine replies to ARP requests for the address."""
     message = f"{', '.join(replies.mac_addresses)} replies to ARP for {replies.address}"
     hint = "find that machine, or allocate another address"
-    return (
-        (Finding(message, expected="the address must be unused", hint=Fix(hint)),)
-        if replies.mac_addresses
-        else ()
-    )
+    finding = Finding(message, expected="the address must be unused", hint=Fix(hint))
+    return (finding.copy_with(shows=Cause.DUPLICATE_ADDRESS),) if replies.mac_addresses else ()

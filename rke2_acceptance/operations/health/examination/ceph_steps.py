@@ -77,12 +77,15 @@ def quote_rbd_driver(
             unread.append(f"the log of pod {pod} was not read: {summarize_reason(error)}")
             continue
         texts = [text for text in log.text.splitlines() if any(name in text for name in names)]
-        step.add_quotes(f"pod {pod} ({DRIVER_CONTAINER})", _reduce_calls(texts), log.command)
+        for line in _reduce_calls(texts):
+            # An event usually repeats the driver's error, so only a better line adds anything.
+            if all(line.strength < quote.line.strength for quote in step.quotes):
+                step.add_quotes(f"pod {pod} ({DRIVER_CONTAINER})", [line], log.command)
     step.notes += unread[:1]
 
 
 def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:
-    """Return the errors since the driver's last response, and a call that has not returned."""
+    """Return the best error since the last response, or else a call that has not returned."""
     errors = []
     calls = {}
     unanswered = {}

@@ -26,7 +26,12 @@ from rke2_acceptance.operations.health.examination.advice import (
 )
 from rke2_acceptance.operations.health.examination.object_reader import is_platform_namespace
 from rke2_acceptance.operations.health.examination.other_end import list_mentioned_nodes
-from rke2_acceptance.operations.health.examination.subjects import Kind, Subject, list_subjects
+from rke2_acceptance.operations.health.examination.subjects import (
+    Kind,
+    Subject,
+    find_test_object,
+    list_subjects,
+)
 from rke2_acceptance.operations.health.policy import adapt_commands
 from rke2_acceptance.operations.health.repair_filter import filter_findings
 from rke2_acceptance.records.applylog.explanations import Explanation
@@ -144,6 +149,9 @@ class ObjectExaminer:
             fix += (Fix(end.repair_note, Effect.HARMLESS),)
         ctx = self.reader.ctx
         commands = [quote.command for quote in quotes if quote.command]
+        if find_test_object(finding) and not effects:
+            # The gate removes its objects before anyone could describe them.
+            commands = []
         (advice,) = filter_findings([Finding("", diagnose=commands[:1], fix=fix)], ctx, measured)
         advice = adapt_commands(advice, ctx.cluster)
         mentioned = list_mentioned_nodes(ctx.cluster, (quote.line.quote for quote in quotes))

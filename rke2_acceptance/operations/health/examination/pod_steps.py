@@ -256,6 +256,7 @@ def _examine_events(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
         quote_rbd_events(step, current, command)
         quote_rbd_driver(reader, step, handles, pod.node)
         if step.quotes:
+            step.notes.append(f"the pod's node is {pod.node}")
             return
     step.add_messages("event", list_warnings(current), command)
     step.add_messages("status", [*reasons, pod.reason], command)

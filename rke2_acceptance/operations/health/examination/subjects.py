@@ -68,6 +68,11 @@ _KINDS_BY_CODE: Final = {
     "H22.unavailable": Kind.API_SERVICE,
     "H31.no-endpoint": Kind.SERVICE,
 }
+_TEST_OBJECT_KINDS: Final = {
+    "PersistentVolume": Kind.VOLUME,
+    "PersistentVolumeClaim": Kind.CLAIM,
+    "Pod": Kind.POD,
+}
 _ETCD_CODES: Final = frozenset({"H10.stopped", "H10.unresponsive"})
 _NAMESPACED_NAME: Final = re.compile(r"[a-z0-9-]+/[a-z0-9.-]+")
 _ABOUT_PODS: Final = re.compile(r"kubectl -n |\b(pods?|cilium|hubble)\b")
@@ -81,8 +86,16 @@ def is_broken(pod: PodSummary) -> bool:
     return not pod.ready and pod.phase != "Succeeded"
 
 
+def find_test_object(finding: Finding) -> Subject | None:
+    """Return the object of a gate's own test that the finding has as its cause, if it has one."""
+    kind, _, name = finding.cause.partition(" ")
+    return Subject(_TEST_OBJECT_KINDS[kind], name) if kind in _TEST_OBJECT_KINDS else None
+
+
 def list_subjects(reader: ObjectReader, finding: Finding) -> list[Subject]:
     """Return the subjects that may explain a finding of a health check, a roll or a gate."""
+    if test_object := find_test_object(finding):
+        return [test_object]
     code = get_health_code(finding)
     is_about_chart = f"/{HELM_JOB_PREFIX}" in finding.cause
     if not (code or is_about_chart):

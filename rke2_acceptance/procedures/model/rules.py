@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,21 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
     from rke2_acceptance.procedures.model.gate import Gate, GateScope, Step
+
+
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """One action of the operator during a step, and the gates that must pass before the next one.
+
+    Attributes:
+        action: What the operator does, as an instruction.
+        gate_ids: Those gates. A step's last stage also has every gate that no stage names.
+        rechecked_ids: The gates of earlier stages that can measure more after this action.
+    """
+
+    action: str
+    gate_ids: tuple[str, ...] = ()
+    rechecked_ids: tuple[str, ...] = ()
 
 
 class Rules:
@@ -51,6 +67,9 @@ class Rules:
             its claim.
         steps_ignored_in_adoption: For a step, the earlier step for which it does not wait while
             both are being adopted.
+        stages: For a step, the operator's actions in order.
+        attestation_topics: For a gate that takes an attestation, what that must state.
+        measured_and_attested_gates: The measured gates that also need an attestation once.
     """
 
     allows_adoption: bool = False
@@ -76,6 +95,9 @@ class Rules:
     server_stopping_gates: tuple[str, ...] = ()
     proving_drills: Mapping[str, str] = MappingProxyType({})
     steps_ignored_in_adoption: Mapping[Step, Step] = MappingProxyType({})
+    stages: Mapping[Step, tuple[Stage, ...]] = MappingProxyType({})
+    attestation_topics: Mapping[str, str] = MappingProxyType({})
+    measured_and_attested_gates: tuple[str, ...] = ()
 
     def has_api_access(self, step: Step) -> bool:
         """Return whether the suite has a credential for the Kubernetes API during the step."""
@@ -150,7 +172,12 @@ class Rules:
         return None
 
     def list_adoption_steps(
-        self, open_steps: Container[Step], format_command: Callable[..., str], *, has_cilium: bool
+        self,
+        open_steps: Container[Step],
+        format_command: Callable[..., str],
+        *,
+        has_cilium: bool,
+        has_argocd: bool = False,
     ) -> list[str]:
         """Return the lines that advise how to adopt the open steps. The last one is a command."""
         return []

@@ -15,6 +15,7 @@ from rke2_acceptance.procedures.model.gate import GateScope
 from rke2_acceptance.procedures.model.procedure import Criterion, CriterionKind, Procedure
 from rke2_acceptance.procedures.model.rules import Rules
 from rke2_acceptance.procedures.runbook.phases import PHASE_TITLES, Phase
+from rke2_acceptance.procedures.runbook.stages import ATTESTATION_TOPICS, STAGES
 from rke2_acceptance.procedures.runbook.tables import GATES
 
 if TYPE_CHECKING:
@@ -99,6 +100,7 @@ _GATES_FOR_ALL_WORKERS: Final = (
 )
 _REFERENCE_PLACEHOLDER: Final = "NAME: where it is written down"
 _F6_NOT_DONE_OPTION: Final = "--adopt=f6=not done: NAME, reason"
+_D2_NOTE: Final = "adopting phase D2 creates test pods, and can take more than half an hour"
 
 _SITE: Final = frozenset({Part.RUNBOOK_SITE})
 
@@ -135,6 +137,9 @@ class _BringUpRules(Rules):
     proving_drills = MappingProxyType(dict.fromkeys(("C.6", "F6-2", "F6-2R"), "C.6"))
     # By then phases B and C check the same servers, and C explains their problems better.
     steps_ignored_in_adoption = MappingProxyType({Phase.C: Phase.B})
+    stages = MappingProxyType(STAGES)
+    attestation_topics = MappingProxyType(ATTESTATION_TOPICS)
+    measured_and_attested_gates = ("F2.pre",)
 
     def has_api_access(self, step: Step) -> bool:
         """Return True from phase E onwards, which puts the kubeconfig on the bastion."""
@@ -242,18 +247,26 @@ class _BringUpRules(Rules):
         return Phase.F6 if has_workers and not has_restore else None
 
     def list_adoption_steps(
-        self, open_steps: Container[Step], format_command: Callable[..., str], *, has_cilium: bool
+        self,
+        open_steps: Container[Step],
+        format_command: Callable[..., str],
+        *,
+        has_cilium: bool,
+        has_argocd: bool = False,
     ) -> list[str]:
         """Return two alternative commands, each below the condition under which it is right.
 
         The suite cannot see whether F6 was done, so the operator has to choose. The command that
         claims less comes last, where `status` shows it as the next step. Phase D waits for phase E,
-        so both are left out on a cluster without Cilium.
+        so both are left out on a cluster without Cilium. Phase G waits for phase D2.
         """
         applied = [Phase.B, Phase.C, Phase.F6, *([Phase.E, Phase.D] if has_cilium else [])]
+        if has_cilium and has_argocd:
+            applied += [Phase.D2, Phase.G]
         phases = [phase.value.lower() for phase in applied if phase in open_steps]
         others = ",".join(phase for phase in phases if phase != "f6")
         return [
+            *([_D2_NOTE] if "d2" in phases else []),
             "if the drills of phase F6 were done and that is written down:",
             format_command(f"--adopt={','.join(phases)}={_REFERENCE_PLACEHOLDER}"),
             "if they were not (they cannot be run once workers have joined):",

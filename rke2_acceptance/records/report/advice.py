@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -20,7 +20,7 @@ from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuse
 from rke2_acceptance.records.applylog.state.restores import get_restore_step
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
 from rke2_acceptance.records.report import drill_advice
-from rke2_acceptance.records.report.due_gates import list_due_gates
+from rke2_acceptance.records.report.due_gates import DueRun, describe_attestations, list_due_runs
 from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
 
 if TYPE_CHECKING:
@@ -57,6 +57,7 @@ _OPTION: Final = r"""(?: (?:'--[^']*'|--[\w-]+(?:=(?:"[^"]*"|'[^']*'|[^\s`;)]*[^
 CALL_LEAD_ADVICE: Final = "call the lead, who decides whether it is done again"
 SIGN_OFF_REQUIRED: Final = "Manual sign-off required"
 ATTEST_FIRST: Final = "check it yourself, then replace TEXT with what you observed"
+ADD_ONS_FACT: Final = "installed add-ons"
 
 
 def _find_options(command: str, names: Container[str]) -> list[str]:
@@ -149,7 +150,9 @@ class Advice:
     """The next step, usually a command, and what a person has to do before it can succeed."""
 
     step: str
-    preparation: Sequence[str] = ()
+    preparation: Sequence[str] = ()  # what to repair, resolve or choose
+    instructions: Sequence[str] = ()  # the runbook's own manual work
+    gate_ids: Sequence[str] = ()  # the open gates that the command runs
 
 
 def list_open_problems(statuses: Sequence[GateStatus], log: LogState) -> list[GateRecord]:
@@ -310,7 +313,6 @@ def get_advice(statuses: Sequence[GateStatus], log: LogState) -> Advice | None:
         or _advise_on_failed_gates(statuses, log)
         or _advise_on_due_gates(statuses, log)
         or _advise_on_killed_drills(statuses, log)
-        or _advise_on_unproved_gates(statuses, log)
     )
 
 
@@ -340,19 +342,6 @@ def _advise_on_other_log(log: LogState) -> Advice | None:
     return Advice(difference[1]) if difference else None
 
 
-def _advise_on_unproved_gates(statuses: Sequence[GateStatus], log: LogState) -> Advice | None:
-    """Return the advice to run a drill that can prove what an adoption has left unproved."""
-    keys = {status.key for status in statuses}
-    for status in statuses:
-        drill = log.rules.proving_drills.get(status.gate.id)
-        if status.caveat and not status.counts_as_done and drill in keys:
-            format_command = make_command_formatter(log, for_gates=True)
-            command = format_command(f"--gate={drill}", "--authorize=NAME")
-            reason = f"get the drill {drill} authorized; the adoption of {status.key} is no proof"
-            return _adjust_if_blocked(Advice(command, [reason]), drill, log)
-    return None
-
-
 def _advise_on_failed_gates(statuses: Sequence[GateStatus], log: LogState) -> Advice | None:
     """Return the advice for the most urgent failing gate, or None if none needs a re-run."""
     failing = [record for record in list_open_problems(statuses, log) if _needs_rerun(record, log)]
@@ -374,18 +363,16 @@ def _advise_on_failed_gates(statuses: Sequence[GateStatus], log: LogState) -> Ad
     if needs_escalation(gate, record.verdict):
         return Advice(f"STOP: {record.key} is {record.verdict}; {CALL_LEAD_ADVICE}")
     unattested = [record.gate] if needs_attestation(record) else []
-    selection = build_rerun_options(
-        graph,
-        list(dict.fromkeys([gate, *_find_gates_with_same_cause(record, failing)])),
-        unattested,
-    )
+    selected = list(dict.fromkeys([gate, *_find_gates_with_same_cause(record, failing)]))
+    selection = build_rerun_options(graph, selected, unattested)
     repair = [] if was_interrupted(record) else [f"repair what {record.key} reports"]
-    preparation = [ATTEST_FIRST] if unattested else repair
-    return _adjust_if_blocked(
-        Advice(make_command_formatter(log, for_gates=True)(*selection), preparation),
-        record.key,
-        log,
+    advice = Advice(
+        make_command_formatter(log, for_gates=True)(*selection),
+        [ATTEST_FIRST] if unattested else repair,
+        describe_attestations(unattested, log),
+        [other.id for other in selected],
     )
+    return _adjust_if_blocked(advice, record.key, log)
 
 
 def _needs_rerun(record: GateRecord, log: LogState) -> bool:
@@ -409,33 +396,40 @@ def _advise_on_due_gates(statuses: Sequence[GateStatus], log: LogState) -> Advic
     if log.has_unknown_runbook:
         preparation = ["replace PHASE with the first phase of your own runbook"]
         return Advice(format_command("-m", "gate_PHASE"), preparation)
-    graph = log.build_graph()
-    if not (due := list_due_gates(statuses, log)):
+    if not (runs := list_due_runs(statuses, log)):
         return None
-    records = [status.record for status in due if status.record]
-    deferred = sum(record.verdict is Verdict.DEFERRED for record in records) == len(due)
-    has_passed_before = all(status.misses_new_nodes for status in due)
-    unattested = [record.gate for record in records if needs_attestation(record)]
-    phase_gates = graph.list_step_gates(due[0].gate.phase)
-    is_chosen = graph.optional_gate_ids.isdisjoint(gate.id for gate in phase_gates)
+    return _adjust_if_blocked(advise_on_run(runs[0], log), runs[0].statuses[0].key, log)
+
+
+def advise_on_run(run: DueRun, log: LogState) -> Advice:
+    """Return the command for a run that is due, and what a person has to do before it."""
+    due = {status.gate.id: status.gate for status in run.statuses}
+    unattested = [status.gate.id for status in run.statuses if _lacks_attestation(status, log)]
     selection = build_selection_options(
-        graph,
-        [status.gate for status in due],
-        entire_phase=is_chosen and not (deferred or has_passed_before),
+        log.build_graph(),
+        [*due.values(), *run.later_drills],
+        entire_phase=run.is_entire_phase,
         unattested=unattested,
+        rechecked_ids=run.rechecked_ids,
     )
-    failing_keys = [
-        status.key for status in list_open_problems(due, log) if status.gate not in unattested
+    failing = [
+        record
+        for record in list_open_problems(run.statuses, log)
+        if record.gate in due and not needs_attestation(record)
     ]
-    preparation = [f"repair what {key} reports" for key in failing_keys[:1]]
-    # Unless the phase runs as a whole, drills are left out while a read-only gate is due.
-    selected = min(
-        due,
-        key=lambda status: (
-            status.gate.needs_authorization and status.gate.phase not in graph.rules.whole_steps
-        ),
+    return Advice(
+        make_command_formatter(log, for_gates=True)(*selection),
+        [f"repair what {record.key} reports" for record in failing[:1]],
+        [*run.instructions, *describe_attestations(unattested, log)],
+        list(due),
     )
-    return _adjust_if_blocked(Advice(format_command(*selection), preparation), selected.key, log)
+
+
+def _lacks_attestation(status: GateStatus, log: LogState) -> bool:
+    """Return whether the next run of an open gate needs `--attest`."""
+    if status.gate.attested or status.gate.id in log.rules.measured_and_attested_gates:
+        return not status.gate.needs_authorization
+    return status.record is not None and needs_attestation(status.record)
 
 
 def _advise_on_killed_drills(statuses: Sequence[GateStatus], log: LogState) -> Advice | None:
@@ -459,9 +453,8 @@ def _adjust_if_blocked(advice: Advice, key: str, log: LogState) -> Advice:
     ).splitlines()
     if steps and is_suite_command(steps[-1]) and steps[-1] != advice.step:
         return Advice(steps[-1], steps[:-1])
-    return Advice(
-        advice.step, [f"resolve what blocked {key}: {format_finding_headline(finding)}", *steps]
-    )
+    obstacle = f"resolve what blocked {key}: {format_finding_headline(finding)}"
+    return replace(advice, preparation=[obstacle, *steps])
 
 
 def _has_changed_since(record: GateRecord, log: LogState) -> bool:
@@ -518,6 +511,7 @@ def build_selection_options(
     *,
     entire_phase: bool = True,
     unattested: Container[str] = (),
+    rechecked_ids: Sequence[str] = (),
 ) -> list[str]:
     """Return the options that run these gates of one phase, leaving the drills for last.
 
@@ -526,6 +520,7 @@ def build_selection_options(
         open_gates: The gates, of which there must be at least one.
         entire_phase: Whether to select the whole phase instead of only its open gates.
         unattested: The gates that could not be measured and need an attestation instead.
+        rechecked_ids: Further gates to select, whose earlier attestations still apply.
     """
     phase = open_gates[0].phase
     ids = list(dict.fromkeys(gate.id for gate in open_gates))
@@ -546,14 +541,14 @@ def build_selection_options(
     if len(attested) == len(open_gates):
         return [f"--gate={','.join(ids)}", *attest_options]
     if not entire_phase and all(
-        prerequisite.verdict_reusable
+        prerequisite.verdict_reusable or prerequisite.id in ids
         for gate in open_gates
         for prerequisite in graph.list_prerequisites(gate)
     ):
         unauthorized_ids = dict.fromkeys(
             gate.id for gate in open_gates if not gate.needs_authorization
         )
-        return [f"--gate={','.join(unauthorized_ids)}", *attest_options]
+        return [f"--gate={','.join([*rechecked_ids, *unauthorized_ids])}", *attest_options]
     marker = f"{phase.marker} and not drill" if authorized else phase.marker
     return ["-m", marker, *attest_options]
 

@@ -21,6 +21,7 @@ from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_dri
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.report import advice, drill_advice
 from rke2_acceptance.records.report.advice import add_target_options
+from rke2_acceptance.records.report.due_gates import describe_attestations
 from rke2_acceptance.records.report.explanations import explain_gate_rows
 from rke2_acceptance.records.report.findings import (
     HINT_LABELS,
@@ -224,8 +225,10 @@ def _build_blocked_card(records: Sequence[GateRecord], log: LogState) -> Card:
 
 
 def build_advice_rows(step: advice.Advice | None) -> dict[str, list[str]]:
-    """Return the row that shows a next step, below whatever has to be done before it."""
-    return {"next": [*step.preparation, step.step]} if step else {}
+    """Return the rows that show a next step, below whatever has to be done before it."""
+    if step is None:
+        return {}
+    return _drop_empty_rows({"first": [*step.instructions], "next": [*step.preparation, step.step]})
 
 
 def _build_failure_cards(
@@ -290,7 +293,7 @@ def _build_failure_card(
     rows["since"] = ["; ".join(unique_nonempty([*rows["since"], time and f"last PASS {time}Z"]))]
     if findings[0].code == FindingCode.SIGN_OFF_REQUIRED:
         rows = {label: lines for label, lines in rows.items() if label not in HINT_LABELS}
-        rows["next"] = [advice.ATTEST_FIRST]
+        rows["next"] = [advice.ATTEST_FIRST, *describe_attestations([first.gate], log)]
     rows = explain_gate_rows(rows, records)
     if _shows_cause(records, Cause.ENDPOINT_DOWN) and not any(map(rows.get, HINT_LABELS)):
         rows["diagnose"] = ["on each server: sudo journalctl -u rke2-server -n 50"]

@@ -6,7 +6,6 @@ import textwrap
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import (
     format_age,
     format_count,
@@ -32,9 +31,7 @@ from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.done_progress import CriterionState
 from rke2_acceptance.records.applylog.state.gate_status import (
     GateStatus,
-    StatusEvaluator,
     list_gate_statuses,
-    waits_for_restore,
 )
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
 from rke2_acceptance.records.applylog.state.log_state import LoggedCluster
@@ -47,11 +44,15 @@ from rke2_acceptance.records.report.advice import (
 )
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
 from rke2_acceptance.records.report.drill_advice import describe_leftover, list_due_undos
-from rke2_acceptance.records.report.due_gates import list_due_gates
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.left_out import (
     format_left_out_lines,
     list_left_out_warnings,
+)
+from rke2_acceptance.records.report.remaining import (
+    describe_completion,
+    format_phase_progress,
+    format_remaining_steps,
 )
 from rke2_acceptance.records.report.restore_summary import format_status_line
 from rke2_acceptance.records.report.rolls import format_roll_lines
@@ -179,9 +180,7 @@ def _format_runbook_progress(
         gate_ids = None if show_all else _list_left_out_of_chosen_phases(graph)
         yield from format_left_out_lines(graph, gate_ids)
     yield from (
-        _format_gate_table(log, statuses, now)
-        if show_all
-        else _format_phase_progress(log, statuses)
+        _format_gate_table(log, statuses, now) if show_all else format_phase_progress(log, statuses)
     )
 
 
@@ -198,23 +197,17 @@ def _list_left_out_of_chosen_phases(graph: TaskGraph) -> set[str]:
 def _format_runbook_advice(
     log: LogState, statuses: Sequence[GateStatus], *, disk_full: bool
 ) -> Iterator[str]:
-    """Yield the next step of the runbook, or that nothing is due."""
-    graph = log.build_graph()
-    has_removed_failure = bool(StatusEvaluator(log, graph).list_removed_failures())
-    chosen = [status for status in statuses if status.gate.id not in graph.optional_gate_ids]
-    if advice := get_advice(statuses, log):
-        if impact := describe_impact([*advice.preparation, advice.step]):
-            yield from layout.wrap_text("impact: ", f"the command below {impact}")
-        for index, line in enumerate(advice.preparation):
-            yield from layout.wrap_text(" " * 7 if index else "first: ", line, keep_commands=True)
-        yield f"next: {'free disk space for the log; then ' if disk_full else ''}{advice.step}"
-    elif not has_removed_failure and all(status.counts_as_done for status in chosen):
-        scope = "that applies" if graph.left_out else "of the table"
-        if graph.optional_gate_ids:
-            scope = "of your runbook"
-        yield f"every gate {scope} is shown"
-    else:
-        yield "nothing is due; `dod` lists what was not done or not proved"
+    """Yield the steps of the runbook that remain and the next one, or that nothing is due."""
+    advice = get_advice(statuses, log)
+    if advice is None:
+        yield describe_completion(log)
+        return
+    yield from format_remaining_steps(advice, statuses, log)
+    if impact := describe_impact([*advice.preparation, advice.step]):
+        yield from layout.wrap_text("impact: ", f"the command below {impact}")
+    for index, line in enumerate([*advice.preparation, *advice.instructions]):
+        yield from layout.wrap_text(" " * 7 if index else "first: ", line, keep_commands=True)
+    yield f"next: {'free disk space for the log; then ' if disk_full else ''}{advice.step}"
 
 
 def _describe_runs(log: LogState, live_runs: Container[str]) -> Iterator[str]:
@@ -242,56 +235,6 @@ def _describe_replaced_checks(log: LogState) -> Iterator[str]:
         yield f"not counted: {text}, from a cluster that has been replaced"
         if any("::" not in check.gate for check in failing):
             yield f"  re-run  {make_command_formatter(log)('-m', 'health')}"
-
-
-def _format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iterator[str]:
-    """Yield lines that list the finished phases, the gates due next and the later phases."""
-    graph = log.build_graph()
-    statuses = [status for status in statuses if status.gate.id not in graph.optional_gate_ids]
-    open_gates: dict[str, dict[str, None]] = {status.gate.phase.value: {} for status in statuses}
-    for status in statuses:
-        is_blocking = status.record or log.rules.can_block(
-            status.gate.phase, has_workers=log.current.has_workers
-        )
-        if not (status.counts_as_done or status.caveat):
-            open_gates[status.gate.phase.value][status.gate.id if is_blocking else ""] = None
-    for record in StatusEvaluator(log, graph).list_removed_failures():
-        phase_name = graph.get_gate(record.gate).phase.value
-        open_gates.setdefault(phase_name, {})[f"{record.gate} (removed)"] = None
-    due = [phase for phase, ids in open_gates.items() if any(ids)]
-    postponed = {status.gate.id for status in statuses if waits_for_restore(status, log)}
-    due.sort(key=lambda phase: open_gates[phase].keys() <= postponed)
-    if not any(gate_id.endswith(" (removed)") for ids in open_gates.values() for gate_id in ids):
-        advised = {status.gate.phase.value for status in list_due_gates(statuses, log)}
-        due.sort(key=lambda phase: phase not in advised)
-    # Without its open gates, a phase that has mostly passed would look as if it had not run.
-    begun = {status.gate.phase.value for status in statuses if status.counts_as_done}
-    later = [
-        f"{phase} (only {format_first_names(list(filter(None, open_gates[phase])), 3)})"
-        if phase in begun
-        else phase
-        for phase in due[1:]
-    ]
-    deferred: dict[str, dict[str, None]] = {}
-    for status in statuses:
-        if status.record and status.record.verdict is Verdict.DEFERRED and not status.later_proof:
-            deferred.setdefault(status.gate.phase.value, {})[status.gate.id] = None
-    finished = [phase for phase, ids in open_gates.items() if not ids]
-    later += (
-        f"{phase} ({format_first_names(list(deferred[phase]), 3)} DEFERRED)"
-        for phase in finished
-        if phase in deferred
-    )
-    rows = {
-        "done": ", ".join(phase for phase in finished if phase not in deferred),
-        "due": "".join(
-            f"{phase}: {', '.join(filter(None, open_gates[phase]))}" for phase in due[:1]
-        ),
-        "later": ", ".join(later),
-    }
-    for label, phases in rows.items():
-        if phases and not log.undo_tracker.frozen:
-            yield from layout.wrap_text(f"{label:<6}", f"phase {phases}")
 
 
 def _format_gate_table(
@@ -354,8 +297,10 @@ def format_done_lines(progress: DoneProgress) -> Iterator[str]:
     if progress.complete:
         yield "complete: every gate has a dated PASS, or an ATTESTED or DEFERRED where that is due"
         for item in progress.items:
-            if item.state not in {CriterionState.MET, CriterionState.LEFT_OUT}:
-                yield f"not shown by that: {item.criterion.claim} ({item.state})"
+            if item.state is CriterionState.DEFERRED:
+                yield f"deferred, so not proved yet: {item.criterion.claim}"
+            elif item.state in {CriterionState.GAP, CriterionState.DOCUMENTED}:
+                yield f"not counted, because no gate tests it: {item.criterion.claim}"
         return
     yield f"NOT complete: {len(progress.unsatisfied)} open"
     for title, proofs in _group_by_phase(progress.unsatisfied):

@@ -1,56 +1,206 @@
-"""Chooses the gates that are due next, for `status` and for the advice after a run."""
+"""Orders the open gates into the runs that remain, for `status` and for the advice after a run."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.records.applylog.state.gate_status import waits_for_restore
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, waits_for_restore
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
+    from rke2_acceptance.procedures.model.gate import Gate, Step
     from rke2_acceptance.procedures.model.procedure import TaskGraph
     from rke2_acceptance.records.applylog.state.gate_status import GateStatus
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
-def list_due_gates(statuses: Sequence[GateStatus], log: LogState) -> list[GateStatus]:
-    """Return the open gates of the phase to run next. Those that can wait come only at the end."""
+@dataclass(frozen=True, slots=True)
+class DueRun:
+    """The open gates of one phase that one command can run.
+
+    Attributes:
+        statuses: Those gates.
+        instructions: What the operator has to do or know before the command.
+        is_entire_phase: Whether the command may select the whole phase.
+        later_drills: The phase's open drills, which the command must leave out.
+        rechecked_ids: The gates that have passed, and that the command runs again.
+        continues_phase: Whether it is a later stage of a phase that the operator has begun.
+    """
+
+    statuses: Sequence[GateStatus]
+    instructions: tuple[str, ...] = ()
+    is_entire_phase: bool = False
+    later_drills: Sequence[Gate] = ()
+    rechecked_ids: tuple[str, ...] = ()
+    continues_phase: bool = False
+
+    @property
+    def phase(self) -> Step:
+        """Return the phase of its gates."""
+        return self.statuses[0].gate.phase
+
+
+def list_due_runs(statuses: Sequence[GateStatus], log: LogState) -> list[DueRun]:
+    """Return every run that the Definition of Done still needs, in the order to run them."""
     graph = log.build_graph()
-    has_workers = log.current.has_workers
-    open_phases = {
-        status.gate.phase for status in statuses if not (status.counts_as_done or status.gate.drill)
-    }
-    # Such a phase checks these gates on the nodes that have joined since they passed.
-    repeated_ids = {
-        gate_id for phase in open_phases for gate_id in graph.rules.repeated_gates.get(phase, ())
-    }
-    timely = [
+    runnable = [
         status
         for status in statuses
-        if not waits_for_restore(status, log)
-        and not (status.misses_new_nodes and status.gate.id in repeated_ids)
+        if status.gate.id not in graph.optional_gate_ids
+        and graph.rules.can_still_run(status.gate, has_workers=log.current.has_workers)
+        # Such a verdict counts again as soon as its prerequisite passes.
+        and not status.failed_prerequisite
     ]
-    due = _list_first_open_gates(graph, timely, has_workers=has_workers)
-    return due or _list_first_open_gates(graph, statuses, has_workers=has_workers)
+    after_restore = [status for status in runnable if waits_for_restore(status, log)]
+    due = _list_open_statuses(runnable, graph)
+    due = [status for status in due if status not in after_restore]
+    runs: list[DueRun] = []
+    for phase in graph.steps:
+        in_phase = [status for status in statuses if status.gate.phase is phase]
+        if due_in_phase := [status for status in due if status.gate.phase is phase]:
+            runs += _split_phase(due_in_phase, in_phase, graph, log)
+        runs += _list_adopted_drills(phase, runnable, statuses, graph)
+        if any(status.gate.id == graph.rules.restore_gate for status in due_in_phase):
+            runs += (DueRun([status]) for status in after_restore)
+            after_restore = []
+    runs += (DueRun([status]) for status in after_restore if not status.counts_as_done)
+    current_phase = _find_phase_in_progress(runs, graph, log)
+    return sorted(runs, key=lambda run: (run.phase is not current_phase, _can_wait(run, log)))
 
 
-def _list_first_open_gates(
-    graph: TaskGraph, statuses: Sequence[GateStatus], *, has_workers: bool
-) -> list[GateStatus]:
-    """Return the open gates of the first phase that has any that can still be run."""
-    rules = graph.rules
-    for phase in sorted(
-        graph.steps, key=lambda step: not rules.can_block(step, has_workers=has_workers)
-    ):
-        due = [
-            candidate
-            for candidate in statuses
-            if candidate.gate.phase is phase
-            and candidate.gate.id not in graph.optional_gate_ids
-            and not (candidate.counts_as_done or candidate.caveat)
-            and rules.can_still_run(candidate.gate, has_workers=has_workers)
-        ]
-        if due:
-            return due
-    return []
+def describe_attestations(gate_ids: Iterable[str], log: LogState) -> list[str]:
+    """Return a line for each of these gates that says what its attestation must state."""
+    lines = []
+    for gate_id in gate_ids:
+        if topic := log.rules.attestation_topics.get(gate_id):
+            digest = log.current.plan_digests.get(log.rules.attested_plans.get(gate_id, ""), "")
+            lines.append(f"in the TEXT of {gate_id}, state {topic} {digest}".rstrip())
+    return lines
+
+
+def _list_open_statuses(statuses: Sequence[GateStatus], graph: TaskGraph) -> list[GateStatus]:
+    """Return the gates that lack a valid verdict, except those that an open phase repeats."""
+    due = [status for status in statuses if not (status.counts_as_done or status.caveat)]
+    # Such a phase checks these gates on the nodes that have joined since they passed.
+    repeated_ids = {
+        gate_id
+        for status in due
+        if not status.gate.drill
+        for gate_id in graph.rules.repeated_gates.get(status.gate.phase, ())
+    }
+    return [
+        status for status in due if not (status.misses_new_nodes and status.gate.id in repeated_ids)
+    ]
+
+
+def _split_phase(
+    due: Sequence[GateStatus], in_phase: Sequence[GateStatus], graph: TaskGraph, log: LogState
+) -> Iterator[DueRun]:
+    """Yield the runs for the open gates of one phase. Its drills come last."""
+    if due[0].gate.phase in graph.rules.whole_steps:
+        yield DueRun(due)
+        return
+    drills = [status for status in due if status.gate.needs_authorization]
+    if checks := [status for status in due if not status.gate.needs_authorization]:
+        is_chosen = graph.optional_gate_ids.isdisjoint(status.gate.id for status in in_phase)
+        was_deferred = all(_get_verdict(status) is Verdict.DEFERRED for status in due)
+        has_passed_before = all(status.misses_new_nodes for status in due)
+        run = DueRun(
+            checks,
+            is_entire_phase=is_chosen and not (was_deferred or has_passed_before),
+            later_drills=[status.gate for status in drills],
+        )
+        yield from _split_into_stages(run, in_phase, log)
+    if drills:
+        yield DueRun(drills)
+
+
+def _split_into_stages(run: DueRun, in_phase: Sequence[GateStatus], log: LogState) -> list[DueRun]:
+    """Return a run for each open stage, or the run itself if its phase has been carried out."""
+    stages = log.rules.stages.get(run.phase, ())
+    if not stages or log.rules.is_past(run.phase, has_workers=log.current.has_workers):
+        return [run]
+    named = {gate_id: stage for stage in stages for gate_id in stage.gate_ids}
+    stage_by_key = {status.key: named.get(status.gate.id, stages[-1]) for status in in_phase}
+    # Even a verdict that is stale now shows that the operator has done the work before it.
+    carried_out = {
+        stage_by_key[status.key]
+        for status in in_phase
+        if _get_verdict(status) in {Verdict.PASS, Verdict.ATTESTED} and not status.gate.is_declared
+    }
+    if stages[-1] in carried_out:
+        return [run]
+    return [
+        replace(
+            run,
+            statuses=due,
+            instructions=() if stage in carried_out else (stage.action,),
+            is_entire_phase=run.is_entire_phase and not stage.gate_ids,
+            rechecked_ids=stage.rechecked_ids,
+            continues_phase=bool(carried_out),
+        )
+        for stage in stages
+        if (due := [status for status in run.statuses if stage_by_key[status.key] is stage])
+    ]
+
+
+def _list_adopted_drills(
+    phase: Step, runnable: Sequence[GateStatus], statuses: Sequence[GateStatus], graph: TaskGraph
+) -> Iterator[DueRun]:
+    """Yield a run of the phase's drills that can prove what an adoption has left unproved."""
+    unproved: dict[str, list[str]] = {}
+    for status in statuses:
+        if status.caveat and not status.counts_as_done and status.record and status.record.adopted:
+            drill = graph.rules.proving_drills.get(status.gate.id, status.gate.id)
+            unproved.setdefault(drill, []).append(status.gate.id)
+    drills = [
+        status
+        for status in runnable
+        if status.gate.phase is phase and status.gate.drill and status.gate.id in unproved
+        # Any other drill is already among the open gates.
+        if status.counts_as_done or status.caveat
+    ]
+    if drills:
+        ids = dict.fromkeys(gate_id for status in drills for gate_id in unproved[status.gate.id])
+        reason = f"get an authorization; the adoption of {', '.join(ids)} is no proof"
+        yield DueRun(drills, (reason,))
+
+
+def _can_wait(run: DueRun, log: LogState) -> bool:
+    """Return whether the run blocks nothing, and the operator has tried or declined it before.
+
+    Advising it again and again would hide the steps that can make progress.
+    """
+    verdicts = set(map(_get_verdict, run.statuses))
+    if not log.rules.can_block(run.phase, has_workers=log.current.has_workers):
+        return verdicts == {Verdict.UNKNOWN}
+    is_only_proof = all(status.gate.drill and status.is_satisfied for status in run.statuses)
+    return is_only_proof and Verdict.ATTESTED not in verdicts
+
+
+def _find_phase_in_progress(runs: Sequence[DueRun], graph: TaskGraph, log: LogState) -> Step | None:
+    """Return a phase that the operator has begun and that no open gate blocks, or else None."""
+    evaluator = StatusEvaluator(log, graph)
+    blocking = [
+        status.gate
+        for run in runs
+        for status in run.statuses
+        if not status.is_satisfied and evaluator.can_block(status.gate)
+    ]
+    for run in (run for run in runs if run.continues_phase):
+        skippable = graph.rules.find_skippable_step(
+            run.phase, is_adopted=evaluator.is_adopted, verdict_keys=log.current.records
+        )
+        ignored = {run.phase, skippable[0]} if skippable else {run.phase}
+        prerequisites = graph.get_transitive_prerequisites(run.statuses[0].gate.id)
+        if prerequisites.isdisjoint(gate.id for gate in blocking if gate.phase not in ignored):
+            return run.phase
+    return None
+
+
+def _get_verdict(status: GateStatus) -> Verdict | None:
+    """Return the gate's latest verdict, whether or not it still counts."""
+    return status.record.verdict if status.record else None

@@ -402,18 +402,18 @@ def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Ca
 def format_done_summary(progress: DoneProgress) -> str:
     """Return the progress of the Definition of Done, such as `12 of 16 rows met`.
 
-    Rows that no gate can meet on this cluster are not among the 16. They are counted after it, as
-    in `1 explicit gap`.
+    Rows that no gate can meet on this cluster are not among the 16. They are named after it, as
+    in `not counted: 1 explicit gap`.
     """
     states = Counter(item.state for item in progress.items)
     uncounted = (CriterionState.GAP, CriterionState.DOCUMENTED, CriterionState.LEFT_OUT)
     possible = sum(item.state not in uncounted for item in progress.items)
-    others = (
-        f"{states[state]} {state}"
-        for state in (CriterionState.DEFERRED, *uncounted)
-        if states[state]
-    )
-    return ", ".join([f"{states[CriterionState.MET]} of {possible} rows met", *others])
+    summary = f"{states[CriterionState.MET]} of {possible} rows met"
+    if deferred := states[CriterionState.DEFERRED]:
+        summary += f", {deferred} deferred"
+    if others := [f"{states[state]} {state}" for state in uncounted if states[state]]:
+        summary += f"; not counted: {', '.join(others)}"
+    return summary
 
 
 def get_nested(value: object, *path: str) -> Any:

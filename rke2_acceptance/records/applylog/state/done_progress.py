@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.model import procedure
+from rke2_acceptance.procedures.model.gate import Step
 from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.describe import Attestation
 from rke2_acceptance.records.applylog.escaping import to_single_line
@@ -104,6 +105,14 @@ class DoneProgress:
         return not self.unsatisfied and all(
             item.state is not CriterionState.UNMET for item in self.items
         )
+
+    def group_open_gates(self, graph: TaskGraph) -> dict[Step, list[GateEvidence]]:
+        """Return the gates that keep each phase from being done. Every other phase is done."""
+        by_phase: dict[Step, list[GateEvidence]] = {}
+        for proof in self.unsatisfied:
+            if gate := graph.procedure.gates.get(proof.gate):
+                by_phase.setdefault(gate.phase, []).append(proof)
+        return by_phase
 
 
 def compute_done_progress(log: LogState) -> DoneProgress:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.report.findings import unique_nonempty
 
 if TYPE_CHECKING:
@@ -30,19 +30,12 @@ class PhaseEntry:
     title: str
     statuses: Sequence[GateStatus]
     history: RunHistory
-    has_removed_failure: bool
+    is_done: bool
 
     @property
     def records(self) -> list[GateRecord]:
         """Return the latest record of each gate that has one."""
         return [status.record for status in self.statuses if status.record]
-
-    @property
-    def is_done(self) -> bool:
-        """Return whether all of its gates count as done, and none was removed while it failed."""
-        if self.has_removed_failure:
-            return False
-        return all(status.counts_as_done for status in self.statuses)
 
     @property
     def state(self) -> str | None:
@@ -90,14 +83,14 @@ def list_phase_entries(
     log: LogState, graph: TaskGraph, statuses: Sequence[GateStatus], history: RunHistory
 ) -> list[PhaseEntry]:
     """Return an entry for each phase that applies to the cluster, in running order."""
-    with_removed_failures = StatusEvaluator(log, graph).list_steps_with_removed_failures()
+    open_gates = compute_done_progress(log).group_open_gates(graph)
     return [
         PhaseEntry(
             phase,
             graph.procedure.step_titles[phase],
             [status for status in statuses if status.gate.phase is phase],
             history,
-            phase in with_removed_failures,
+            is_done=phase not in open_gates,
         )
         for phase in graph.steps
     ]

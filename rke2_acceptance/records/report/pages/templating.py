@@ -259,7 +259,10 @@ def render_log_page(
     listed_keys = {status.key for status in statuses}
     rolls, done = log.rolls.list_opened(), done_progress.compute_done_progress(log)
     is_last_roll_complete = bool(rolls) and rolls[-1][1].events[-1].type is EventType.COMPLETED
-    step = advice.get_next_step(statuses, log)
+    next_step = advice.get_advice(statuses, log)
+    step = next_step.step if next_step else None
+    if next_step and next_step.instructions:
+        step = f"{'; '.join(next_step.instructions)}. Then run `{step}`"
     if (open_roll := log.rolls.find_open()) and not advice.get_drill_advice(log):
         roll_advice = get_roll_advice(open_roll, advice.get_last_target_options(log))
         assert roll_advice is not None

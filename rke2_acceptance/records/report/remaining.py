@@ -1,0 +1,155 @@
+"""Formats what is done and what remains for `status`, from the Definition of Done's own state."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.records.report import layout
+from rke2_acceptance.records.report.advice import (
+    advise_on_run,
+    list_open_problems,
+    needs_escalation,
+)
+from rke2_acceptance.records.report.due_gates import list_due_runs
+from rke2_acceptance.records.report.impact import describe_impact
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from rke2_acceptance.procedures.model.gate import Step
+    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+    from rke2_acceptance.records.report.advice import Advice
+
+
+def format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iterator[str]:
+    """Yield the finished phases, the gates due next, the later phases and what is not proved."""
+    if log.undo_tracker.frozen:
+        return
+    graph = log.build_graph()
+    chosen = [status for status in statuses if status.gate.id not in graph.optional_gate_ids]
+    open_gates = compute_done_progress(log).group_open_gates(graph)
+    caveats = {status.key: status.caveat for status in chosen if status.caveat}
+    due: dict[Step, list[str]] = {}
+    unmet: dict[str, list[str]] = {}
+    finished = dict.fromkeys(status.gate.phase for status in chosen)
+    for phase, proofs in open_gates.items():
+        for proof in (proof for proof in proofs if proof.gate not in graph.optional_gate_ids):
+            finished.pop(phase, None)
+            if proof.gate in graph.procedure.removed:
+                due.setdefault(phase, []).append(f"{proof.gate} (removed)")
+            elif proof.key in caveats or proof.gate in graph.left_out:
+                unmet.setdefault(proof.note or "", []).append(proof.gate)
+            else:
+                due.setdefault(phase, []).append(proof.gate)
+    if finished:
+        names = (_name_finished_phase(phase, chosen) for phase in finished)
+        yield from layout.wrap_text("done  ", f"phase {', '.join(names)}")
+    yield from _format_open_phases(due, statuses, log)
+    for reason, gate_ids in unmet.items():
+        yield from layout.wrap_text("unmet ", f"{_join_ids(gate_ids)}: {to_single_line(reason)}")
+
+
+def _name_finished_phase(phase: Step, statuses: Sequence[GateStatus]) -> str:
+    """Return the name of a phase that is done, with any gates that the runbook defers."""
+    deferred = [
+        status.gate.id
+        for status in statuses
+        if status.gate.phase is phase and status.record and not status.caveat
+        if status.record.verdict is Verdict.DEFERRED
+    ]
+    return f"{phase.value} ({_join_ids(deferred)} DEFERRED)" if deferred else phase.value
+
+
+def _format_open_phases(
+    open_ids: dict[Step, list[str]], statuses: Sequence[GateStatus], log: LogState
+) -> Iterator[str]:
+    """Yield the open gates of the phase that is due, and the other open phases in running order."""
+    by_phase: dict[Step, list[str]] = {}
+    for run in list_due_runs(statuses, log):
+        by_phase.setdefault(run.phase, [status.gate.id for status in run.statuses])
+    phases = list(by_phase)
+    # No command can be advised for these phases, so they keep their place in the runbook.
+    for phase in (phase for phase in open_ids if phase not in by_phase):
+        following = (index for index, other in enumerate(phases) if other.position > phase.position)
+        phases.insert(next(following, len(phases)), phase)
+    by_phase |= open_ids
+    if phases:
+        yield from layout.wrap_text(
+            "due   ", f"phase {phases[0].value}: {_join_ids(by_phase[phases[0]])}"
+        )
+    # Without its open gates, a phase that has mostly passed would look as if it had not run.
+    begun = {status.gate.phase for status in statuses if status.counts_as_done}
+    later = [
+        f"{phase.value} (only {format_first_names(list(dict.fromkeys(by_phase[phase])), 3)})"
+        if phase in begun
+        else phase.value
+        for phase in phases[1:]
+    ]
+    if later:
+        yield from layout.wrap_text("later ", f"phase {', '.join(later)}")
+
+
+def _join_ids(gate_ids: Iterable[str]) -> str:
+    """Return the ids separated by commas, with that of a per-node gate only once."""
+    return ", ".join(dict.fromkeys(gate_ids))
+
+
+def list_remaining_steps(
+    first: Advice, statuses: Sequence[GateStatus], log: LogState
+) -> list[Advice]:
+    """Return the next step and all that follow it.
+
+    Nothing follows an adoption, an undo or a failed drill, because their outcome decides what does.
+    """
+    graph = log.build_graph()
+    if not first.gate_ids or any(
+        needs_escalation(graph.get_gate(record.gate), record.verdict)
+        for record in list_open_problems(statuses, log)
+    ):
+        return [first]
+    steps = [first]
+    for run in list_due_runs(statuses, log):
+        if rest := [status for status in run.statuses if status.gate.id not in first.gate_ids]:
+            steps.append(advise_on_run(replace(run, statuses=rest), log))
+    return steps
+
+
+def format_remaining_steps(
+    first: Advice, statuses: Sequence[GateStatus], log: LogState
+) -> Iterator[str]:
+    """Yield a numbered list of the commands that remain, each below what a person does first."""
+    steps = list_remaining_steps(first, statuses, log)
+    if len(steps) == 1:
+        return
+    graph = log.build_graph()
+    yield ""
+    yield f"{len(steps)} steps remain. Go on only if a command exits 0."
+    for number, step in enumerate(steps, start=1):
+        phase = graph.get_gate(step.gate_ids[0]).phase
+        lines = [*step.preparation, *step.instructions]
+        if impact := describe_impact([step.step]):
+            lines.append(f"replace NAME with who authorizes this; it {impact}")
+        lines = lines or [to_single_line(graph.procedure.step_titles[phase])]
+        margin = f"{number:>2}. phase {phase.value}: "
+        for line in lines:
+            yield from layout.wrap_text(margin, line, keep_commands=True)
+            margin = " " * 4
+        yield f"    {step.step}"
+    yield ""
+
+
+def describe_completion(log: LogState) -> str:
+    """Return the last line of `status` for a log in which no command is due."""
+    progress = compute_done_progress(log)
+    if progress.complete:
+        return "nothing remains: the Definition of Done is complete"
+    optional = log.build_graph().optional_gate_ids
+    if optional and all(proof.gate in optional for proof in progress.unsatisfied):
+        return "nothing remains: every gate of your runbook is done"
+    return "nothing is due, but the Definition of Done is NOT complete; `log dod` shows why"

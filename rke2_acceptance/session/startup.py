@@ -129,6 +129,11 @@ def _record_start(run: Run, report: str | None, fields: dict[str, Any]) -> None:
         "api_servers": list(run.graph.nodes.get(GateScope.API_SERVER.value, ())),
         "discovered": run.cluster.discovered,
         "own_gates": bool(run.cluster.gate_directories),
+        "unmeasurable": [
+            gate.id
+            for gate in run.graph.gates
+            if gate.list_items_to_attest and gate.list_items_to_attest(run.cluster)
+        ],
         API_ONLY_FIELD: run.cluster.is_api_only,
     }
     run.ledger.append(

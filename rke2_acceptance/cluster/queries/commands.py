@@ -31,6 +31,17 @@ def get_tool_path(cluster: Cluster, name: str) -> str:
     return f"{cluster.operations.get('bin', '~/bin')}/{name}"
 
 
+def build_path_prefix(cluster: Cluster) -> str:
+    """Return a command prefix that adds `operations.bin` to the PATH of the admin host.
+
+    A command over SSH gets no login shell, so its PATH lacks `~/bin`.
+    """
+    directory = get_tool_path(cluster, "").removesuffix("/")
+    if directory.startswith("~"):
+        directory = f"$HOME{directory.removeprefix('~')}"
+    return f'PATH="$PATH:{directory}" ' if directory else ""
+
+
 def build_cilium_command(cluster: Cluster) -> str:
     """Return the command prefix that runs `cilium` with the admin kubeconfig."""
     return f"KUBECONFIG={get_kubeconfig_path(cluster)} {get_tool_path(cluster, 'cilium')}"

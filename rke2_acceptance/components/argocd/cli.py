@@ -83,7 +83,8 @@ def get_argocd_namespace(cluster: Cluster) -> str:
 def build_argocd_command(cluster: Cluster, arguments: str) -> str:
     """Return an `argocd` command line. Even after a login, each call needs the port-forward."""
     forward = f"--port-forward --port-forward-namespace {get_argocd_namespace(cluster)}"
-    return f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} argocd {arguments} {forward}"
+    kubeconfig = f"KUBECONFIG={commands.get_kubeconfig_path(cluster)}"
+    return f"{commands.build_path_prefix(cluster)}{kubeconfig} argocd {arguments} {forward}"
 
 
 def format_argocd_hint(cluster: Cluster, *arguments: str) -> str:

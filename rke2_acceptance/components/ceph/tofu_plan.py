@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from msgspec import UNSET, Meta, field
 
+from rke2_acceptance.cluster.queries.commands import build_path_prefix
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.host import files
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
@@ -113,6 +114,8 @@ class TofuPlans(Observer):
         command = (
             f"{files.quote_path(tofu.program)} -chdir={chdir} show -no-color -json {tofu.plan}"
         )
+        if not tofu.on_workstation and "/" not in tofu.program:
+            command = build_path_prefix(self.cluster) + command
         path = f"{tofu.chdir}/{tofu.plan}"
         digest = self.command_on(host, f"sha256sum {files.quote_path(path)}")
         digest_result, show = yield (

@@ -175,9 +175,7 @@ class Rules:
         self,
         open_steps: Container[Step],
         format_command: Callable[..., str],
-        *,
-        has_cilium: bool,
-        has_argocd: bool = False,
+        add_ons: Container[str],
     ) -> list[str]:
         """Return the lines that advise how to adopt the open steps. The last one is a command."""
         return []

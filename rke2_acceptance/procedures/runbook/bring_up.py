@@ -250,9 +250,7 @@ class _BringUpRules(Rules):
         self,
         open_steps: Container[Step],
         format_command: Callable[..., str],
-        *,
-        has_cilium: bool,
-        has_argocd: bool = False,
+        add_ons: Container[str],
     ) -> list[str]:
         """Return two alternative commands, each below the condition under which it is right.
 
@@ -260,9 +258,10 @@ class _BringUpRules(Rules):
         claims less comes last, where `status` shows it as the next step. Phase D waits for phase E,
         so both are left out on a cluster without Cilium. Phase G waits for phase D2.
         """
-        applied = [Phase.B, Phase.C, Phase.F6, *([Phase.E, Phase.D] if has_cilium else [])]
-        if has_cilium and has_argocd:
-            applied += [Phase.D2, Phase.G]
+        applied = [Phase.B, Phase.C, Phase.F6]
+        if Part.CILIUM in add_ons:
+            applied += [Phase.E, Phase.D]
+            applied += [Phase.D2, Phase.G] if Part.ARGOCD in add_ons else []
         phases = [phase.value.lower() for phase in applied if phase in open_steps]
         others = ",".join(phase for phase in phases if phase != "f6")
         return [

@@ -7,6 +7,7 @@ import shlex
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
@@ -15,7 +16,12 @@ from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.holder import find_logged_difference
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
-from rke2_acceptance.records.applylog.record import API_ONLY_FIELD, GateRecord, LineKind
+from rke2_acceptance.records.applylog.record import (
+    API_ONLY_FIELD,
+    GateRecord,
+    LineKind,
+    parse_name_set,
+)
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.restores import get_restore_step
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
@@ -131,9 +137,12 @@ def find_step_to_adopt(log: LogState) -> Step | None:
 
 
 def list_adoption_steps(
-    log: LogState, format_command: Callable[..., str], *, has_cilium: bool = True
+    log: LogState, format_command: Callable[..., str], add_ons: Container[str] | None = None
 ) -> list[str]:
-    """Return the lines that advise how to adopt the phases that are still open."""
+    """Return the lines that advise how to adopt the phases that are still open.
+
+    `add_ons` names the installed parts. The default is what the last blocked gate has recorded.
+    """
     if difference := find_logged_difference(log.lines):
         # What a colleague has measured must not be replaced with an attestation.
         return [difference[1]]
@@ -142,7 +151,11 @@ def list_adoption_steps(
         for status in list_gate_statuses(log)
         if not (status.is_satisfied or status.caveat)
     }
-    return log.rules.list_adoption_steps(open_phases, format_command, has_cilium=has_cilium)
+    if add_ons is None:
+        records = (record for record in log.latest_records.values() if ADD_ONS_FACT in record.facts)
+        latest = max(records, key=lambda record: record.seq or 0, default=None)
+        add_ons = parse_name_set(latest.facts[ADD_ONS_FACT]) if latest else {Part.CILIUM}
+    return log.rules.list_adoption_steps(open_phases, format_command, add_ons)
 
 
 @dataclass(frozen=True, slots=True)
@@ -427,8 +440,13 @@ def advise_on_run(run: DueRun, log: LogState) -> Advice:
 
 def _lacks_attestation(status: GateStatus, log: LogState) -> bool:
     """Return whether the next run of an open gate needs `--attest`."""
-    if status.gate.attested or status.gate.id in log.rules.measured_and_attested_gates:
-        return not status.gate.needs_authorization
+    gate = status.gate
+    if gate.attested or gate.id in log.rules.measured_and_attested_gates:
+        return not gate.needs_authorization
+    if gate.list_items_to_attest:
+        start = _find_last_start(line for line in log.lines if not line.fields.get("discovered"))
+        if start and gate.id in parse_name_set(start.fields.get("unmeasurable")):
+            return True
     return status.record is not None and needs_attestation(status.record)
 
 

@@ -165,7 +165,7 @@ def _list_adopted_drills(
     ]
     if drills:
         ids = dict.fromkeys(gate_id for status in drills for gate_id in unproved[status.gate.id])
-        reason = f"get an authorization; the adoption of {', '.join(ids)} is no proof"
+        reason = f"plan a time for this, because the adoption did not prove {', '.join(ids)}"
         yield DueRun(drills, (reason,))
 
 

@@ -115,7 +115,8 @@ def list_remaining_steps(
         return [first]
     steps = [first]
     for run in list_due_runs(statuses, log):
-        if rest := [status for status in run.statuses if status.gate.id not in first.gate_ids]:
+        rest = [status for status in run.statuses if status.gate.id not in first.gate_ids]
+        if rest:
             steps.append(advise_on_run(replace(run, statuses=rest), log))
     return steps
 
@@ -130,17 +131,19 @@ def format_remaining_steps(
     graph = log.build_graph()
     yield ""
     yield f"{len(steps)} steps remain. Go on only if a command exits 0."
+    previous_phase = None
     for number, step in enumerate(steps, start=1):
         phase = graph.get_gate(step.gate_ids[0]).phase
+        if phase is not previous_phase:
+            yield f"phase {phase.value}, {to_single_line(graph.procedure.step_titles[phase])}"
+        previous_phase = phase
         lines = [*step.preparation, *step.instructions]
         if impact := describe_impact([step.step]):
-            lines.append(f"replace NAME with who authorizes this; it {impact}")
-        lines = lines or [to_single_line(graph.procedure.step_titles[phase])]
-        margin = f"{number:>2}. phase {phase.value}: "
-        for line in lines:
+            lines.append(f"get this authorized: it {impact}")
+        margin = f"  {number:>2}. "
+        for line in [*lines, step.step]:
             yield from layout.wrap_text(margin, line, keep_commands=True)
-            margin = " " * 4
-        yield f"    {step.step}"
+            margin = " " * len(margin)
     yield ""
 
 

@@ -6,17 +6,24 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.procedures.gates import Gate, list_gates
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
-from rke2_acceptance.records.report.advice import make_command_formatter
+from rke2_acceptance.records.report.advice import (
+    ADD_ONS_FACT,
+    list_adoption_steps,
+    make_command_formatter,
+)
 from rke2_acceptance.records.report.impact import describe_drill_impact
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate, get_gate_key
 from rke2_acceptance.session.outcomes import NotRunError
 
 if TYPE_CHECKING:
+    from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.records.applylog.state.log_state import LogState
     from rke2_acceptance.session.arguments.adoption import AdoptedGate
     from rke2_acceptance.session.run import Run
@@ -63,6 +70,36 @@ def exclude_measured_gates(session: pytest.Session, log: LogState) -> None:
             session.items.remove(item)
         elif not gate.needs_authorization:
             del session.config.stash[ADOPTION][gate.id]
+
+
+def explain_missing_adoption(run: Run, missing_phase: Step) -> tuple[str, list[str]]:
+    """Return why a running cluster must be adopted, and the advice that fits its add-ons."""
+    description, has_cilium = Identity(run.cluster, run.client).describe_cluster()
+    add_ons = [Part.CILIUM.value] if has_cilium else []
+    if _has_root_application(run):
+        description += ", Argo CD"
+        add_ons.append(Part.ARGOCD.value)
+    if run.current:
+        # `status` contacts nothing, and must advise the same command.
+        run.current.facts[ADD_ONS_FACT] = add_ons
+    missing_part = f"phase {missing_phase.value}" if run.gate_statuses.is_adopted else "its apply"
+    reason = (
+        f"this cluster is already running ({description}), and {missing_part} is not in the log"
+    )
+    log = run.ledger.read()
+    return reason, list_adoption_steps(log, make_command_formatter(log), add_ons)
+
+
+def _has_root_application(run: Run) -> bool:
+    """Return whether Argo CD is known to have its root Application, which is created last."""
+    from rke2_acceptance.components.argocd.argocd import ArgoCd
+
+    if not run.cluster.has(Part.ARGOCD):
+        return False
+    try:
+        return ArgoCd(run.cluster, run.client).application() is not None
+    except InconclusiveError:
+        return False
 
 
 def describe_remaining_drills(run: Run) -> list[str]:

@@ -15,7 +15,7 @@ from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuse
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import advice
 from rke2_acceptance.records.report.command import main
-from rke2_acceptance.records.report.console import _format_phase_progress
+from rke2_acceptance.records.report.remaining import format_phase_progress
 from selftests.records.applylog.log_builder import (
     NODES,
     LogBuilder,
@@ -86,7 +86,7 @@ def test_a_phase_with_a_deferred_gate_is_not_listed_as_done():
     for gate in gates.list_phase_gates(gates.Phase.ZERO):
         verdict = "DEFERRED" if gate.id == "0.8" else get_passing_verdict(gate)
         story.decide(gate.id, verdict, identity=None)
-    due, later = _format_phase_progress(story.log, list_gate_statuses(story.log))
+    due, later = format_phase_progress(story.log, list_gate_statuses(story.log))
     assert due.startswith("due   phase B")
     assert later.endswith("G, 0 (0.8 DEFERRED)")
 
@@ -122,8 +122,8 @@ def test_a_deferred_gate_is_proposed_only_after_the_restore_test():
                 story.decide(key, get_passing_verdict(gate))
     statuses = list_gate_statuses(story.log)
     assert advice.get_next_step(statuses, story.log) == "pytest -m 'gate_c and not drill'"
-    assert next(_format_phase_progress(story.log, statuses)) == "done  phase B"
-    assert list(_format_phase_progress(story.log, statuses))[1].startswith("due   phase C")
+    assert next(format_phase_progress(story.log, statuses)) == "done  phase B"
+    assert list(format_phase_progress(story.log, statuses))[1].startswith("due   phase C")
 
     story.restore().decide("F6-3")
     assert advice.get_next_step(list_gate_statuses(story.log), story.log) == "pytest --gate=0.8"

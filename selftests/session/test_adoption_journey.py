@@ -1,0 +1,70 @@
+"""The owner of a running cluster starts with `pytest -m gate_c`, and runs only what is printed."""
+
+import re
+import shlex
+
+import pytest
+
+from rke2_acceptance.records.report.command import main as applylog
+from selftests.advice.commands import status
+from selftests.session.suite import log_lines, suite
+
+MAX_COMMANDS = 20
+# The operator knows these facts from outside the suite. The plan's digest must come from its output.
+ATTESTATIONS = {
+    "0.3": "seen in the repository's settings",
+    "F0.apply": "applied {digest}, output in ticket 41",
+    "F1.a": "192.168.96.31, allocated by the Ceph team",
+    "F1.b": "the Ceph team, with its own playbook",
+    "F2.pre": "fsid 6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64, pool kubernetes",
+}
+
+
+def list_commands(text):
+    """Return the commands that stand on a line of their own, after any label or number."""
+    return re.findall(r"(?m)^ +(?:next +|\d+\. )?(pytest .*)$", text)
+
+
+def fill_in(command, screen):
+    """Return the arguments of a printed command, with its placeholders replaced."""
+    digest = re.search(r"\b[0-9a-f]{64}\b", screen)
+    arguments = []
+    for word in shlex.split(command)[1:]:
+        argument = word.replace("=NAME", "=Ada").replace("where it is written down", "the runbook")
+        if match := re.fullmatch(r"--attest=(.+)=TEXT", word):
+            assert f"in the TEXT of {match[1]}, state " in screen
+            text = ATTESTATIONS[match[1]].format(digest=digest and digest[0])
+            argument = argument.replace("TEXT", text)
+        arguments.append(argument)
+    return arguments
+
+
+@pytest.mark.thorough
+def test_the_printed_commands_lead_from_an_empty_log_to_the_definition_of_done(tmp_path, capsys):
+    result = suite("-m", "gate_c", "--lab", f"--reports={tmp_path}", "--scenario=site-with-a-past")
+    assert result.status == 1
+    assert "this cluster is already running (6 nodes, Cilium, Argo CD)" in result.text
+    # The site has a record of its restore test, so the first of the two adoptions applies.
+    adoption, _ = list_commands(result.screen)
+    assert adoption in status(tmp_path)
+    result = suite(*fill_in(adoption, result.text))
+    assert result.status == 0, result.screen
+    announced = list_commands(status(tmp_path))
+
+    followed = []
+    while match := re.search(r"(?m)^  next +(pytest .*)$", result.screen):
+        followed.append(match[1])
+        assert 2 + len(followed) <= MAX_COMMANDS, followed
+        assert status(tmp_path).endswith(f"next: {match[1]}\n")
+        result = suite(*fill_in(match[1], result.text))
+        assert result.status == 0, result.screen
+
+    assert followed == announced
+    assert {line.get("verdict") for line in log_lines(tmp_path)}.isdisjoint({"FAIL", "UNKNOWN"})
+    final_status = status(tmp_path)
+    assert "done  phase 0, B, C, F6, E, D, D2, W, F, G" in final_status
+    assert final_status.endswith("the Definition of Done is complete\n")
+    assert applylog(["dod", f"--reports={tmp_path}"]) == 0
+    assert "\ncomplete: " in capsys.readouterr().out
+    page = (tmp_path / "lab" / "apply-log.html").read_text("utf-8")
+    assert "The Definition of Done is complete" in page

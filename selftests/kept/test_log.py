@@ -35,7 +35,7 @@ def test_each_command_reads_it(reports):
     assert f"OK: 430 lines, the last is {HEAD}; 6 anchors agree" in applylog("verify", reports)
     rows = re.findall(r"(?m)^\s*\S+ +(?!VERDICT)([A-Z]{4,}) ", applylog("status", reports, "--all"))
     assert Counter(rows) == {"PASS": 106, "ATTESTED": 6, "DEFERRED": 1}
-    assert "15 of 16 rows met, 1 deferred, 1 explicit gap" in applylog("dod", reports)
+    assert "15 of 16 rows met, 1 deferred; not counted: 1 explicit gap" in applylog("dod", reports)
     assert len(re.findall(r"(?m)^run 2026", applylog("show", reports))) == 6
     assert 'id="gate-F6-3"' in Path(applylog("render", reports).strip()).read_text("utf-8")
 

@@ -10,7 +10,7 @@ from selftests.advice.commands import status
 from selftests.session.suite import log_lines, suite
 
 MAX_COMMANDS = 20
-# The operator knows these facts from outside the suite. The plan's digest must come from its output.
+# The operator knows these facts from outside the suite. The digest must come from its output.
 ATTESTATIONS = {
     "0.3": "seen in the repository's settings",
     "F0.apply": "applied {digest}, output in ticket 41",

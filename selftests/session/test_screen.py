@@ -220,7 +220,7 @@ def test_a_line_for_known_hosts_can_be_copied_whole():
 @pytest.mark.parametrize(
     ("option", "last"),
     [
-        ("--ping", "rke-platform03 "),
+        ("--ping", "warning: the gates for Argo CD need argocd"),
         ("--clear-latch=ops: nothing was left", "  rke-cp03: rke2-server.service is inactive"),
         ("--gate=C.99", "ERROR: "),
     ],

@@ -66,7 +66,7 @@ def test_rows_that_no_gate_covers_are_never_met(story):
         story.decide(get_gate(gate).id)
     assert get_unmet_rows(story) == UNMEETABLE_ROWS
     assert format_done_summary(done_progress.compute_done_progress(story.log)).startswith(
-        "16 of 16 rows met, 1 explicit gap"
+        "16 of 16 rows met; not counted: 1 explicit gap"
     )
 
 

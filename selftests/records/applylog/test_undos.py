@@ -107,7 +107,10 @@ def test_status_starts_with_the_undo_and_gives_the_next_command(killed):
     log = killed.add(LineKind.LATCH, state="cleared", whole=True).log
     assert "C.6 did not finish; call the lead" in get_next_step(list_gate_statuses(log), log)
     log = killed.decide("C.6").log
-    assert list(format_status_lines(log, AT))[-1] == "every gate of the table is shown"
+    assert (
+        list(format_status_lines(log, AT))[-1]
+        == "nothing remains: the Definition of Done is complete"
+    )
     assert get_next_step(list_gate_statuses(log), log) is None
 
 

@@ -15,7 +15,7 @@ from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuse
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import advice
 from rke2_acceptance.records.report.command import main
-from rke2_acceptance.records.report.remaining import format_phase_progress
+from rke2_acceptance.records.report.remaining import format_phase_progress, list_remaining_steps
 from selftests.records.applylog.log_builder import (
     NODES,
     LogBuilder,
@@ -80,15 +80,16 @@ def test_the_next_command_follows_the_runbook(ledger, decide):
     assert next_command(ledger) == "pytest --gate=B.3 --lab"
 
 
-def test_a_phase_with_a_deferred_gate_is_not_listed_as_done():
+def test_a_phase_with_a_deferred_gate_says_so_and_comes_up_again():
     story = LogBuilder()
     story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
     for gate in gates.list_phase_gates(gates.Phase.ZERO):
         verdict = "DEFERRED" if gate.id == "0.8" else get_passing_verdict(gate)
         story.decide(gate.id, verdict, identity=None)
-    due, later = format_phase_progress(story.log, list_gate_statuses(story.log))
+    done, due, later = format_phase_progress(story.log, list_gate_statuses(story.log))
     assert due.startswith("due   phase B")
-    assert later.endswith("G, 0 (0.8 DEFERRED)")
+    assert done == "done  phase 0 (0.8 DEFERRED)"
+    assert "F6, 0 (only 0.8), E" in later
 
 
 @pytest.mark.parametrize(
@@ -134,6 +135,9 @@ def test_the_next_commands_lead_through_the_whole_runbook():
     story = LogBuilder()
     story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
     story.add(LineKind.IDENTITY, identity=IDENTITY)
+    statuses = list_gate_statuses(story.log)
+    first = advice.get_advice(statuses, story.log)
+    announced = [step.step for step in list_remaining_steps(first, statuses, story.log)]
     commands = []
     while command := advice.get_next_step(
         list_gate_statuses(LogState.from_lines(story.lines)), LogState.from_lines(story.lines)
@@ -146,7 +150,7 @@ def test_the_next_commands_lead_through_the_whole_runbook():
             for key in list_record_keys(gate):
                 story.decide(key, get_passing_verdict(gate))
     assert "pytest -m destructive --authorize=NAME" in commands
-    assert len(commands) < 2 * len(gates.Phase)
+    assert commands == announced
 
 
 def list_selected_gates(command):

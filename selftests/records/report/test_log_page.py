@@ -120,7 +120,7 @@ def test_gates_that_never_ran_are_shown_as_not_run(written):
     written.run("monday", C_1=Verdict.PASS)
     done = written.part("Definition of Done")
     assert done.count("not run") > len(GATES) // 3
-    assert "0 of 16 rows met, 1 explicit gap, 1 documented, not exercised" in done
+    assert "0 of 16 rows met; not counted: 1 explicit gap, 1 documented, not exercised" in done
 
 
 def test_a_row_of_the_definition_is_green_only_if_it_is_met(written):

@@ -30,7 +30,7 @@ with the id of that gate.
 ## Gates that are left out
 
 Some gates need a *part* that not every cluster has, such as keepalived or Cilium. The
-[inventory](inventory.md) lists your cluster's parts. A gate that needs an unlisted part is left out
+[inventory](inventory.md) sets your cluster's parts. A gate that needs a missing part is left out
 and gets no verdict. For example, C.3 is left out on a cluster without keepalived. Other gates then
 do not wait for C.3, but they still wait for the prerequisites of C.3. If all the gates that you
 selected are left out, the run exits 4.
@@ -75,7 +75,10 @@ runbook's words. `cp01` is the first server, and the *VIP* is the API's virtual 
 _PHASE_NOTES = {
     Phase.F6: """\
 `-m destructive` selects this phase too. Gates P1 to P4 must pass in the same run as the drills.
-"""
+""",
+    Phase.F: """\
+After an [adoption](runbook/adopting.md), it waits only for phase D2, unless W-1 has a verdict.
+""",
 }
 _ROLL_HEADER = """\
 ## Gates of a roll
@@ -146,7 +149,7 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         sentences.append(f"This phase is BLOCKED until you have passed {gate_ids}.")
     if parts := select_procedure().step_requirements.get(phase):
         names = " and ".join(f"`{part}`" for part in sorted(parts))
-        sentences.append(f"The phase applies only if the inventory lists {names} under `parts`.")
+        sentences.append(f"The phase applies only to a cluster whose parts include {names}.")
     yield " ".join(sentences) + "\n"
     if phase in _PHASE_NOTES:
         yield _PHASE_NOTES[phase]

@@ -154,7 +154,8 @@ def test_log_of_0_2_is_readable(tmp_path, capsys):
     extract("log-0.2.tar.xz", tmp_path)
     head = "166 d767b200ef9a6a3a64cee2105d59a0d8eed711730ea44ba49acb0a6a8ad3e78c"
     assert f"OK: 166 lines, the last is {head}; 0 anchors agree" in output_of("verify")
-    assert "done  phase B, C, F6" in output_of("status")
+    assert "done  phase B, C\n" in output_of("status")
+    assert "unmet F6-2: outage not proved" in output_of("status")
     done = output_of("dod")
     assert "1 of 16 rows met" in done
     assert "87 open" in done

@@ -36,7 +36,8 @@ def test_adoption_runs_the_read_only_gates_and_changes_nothing(tmp_path):
     assert not [line for line in log_lines(tmp_path) if line["kind"] == "step"]
     output = definition_of_done(tmp_path)
     assert all(text in output for text in ("Ana", "outage not proved: `systemctl stop`")), output
-    assert "gate_d2" in status(tmp_path)[-1]
+    assert "gate_0" in status(tmp_path)[-1]
+    assert any("pytest -m gate_d2" in line for line in status(tmp_path))
 
 
 def test_later_phases_run_after_an_adoption(tmp_path):
@@ -77,7 +78,8 @@ def test_both_suggested_adoptions_unblock_the_next_phase(tmp_path, choice, resto
     assert NextStep.of(tmp_path).command == commands[1]
     adopted = suite(*commands[choice].arguments)
     assert (adopted.status, verdicts(tmp_path)["F6-3"]) == (0, restore), adopted.text
-    assert NextStep.of(tmp_path).command.options.marker == "gate_d2"
+    assert NextStep.of(tmp_path).command.options.marker == "gate_0"
+    assert run(tmp_path, "--gate=D2.nodes").status == 0
 
 
 def test_an_adoption_without_f6_suggests_how_to_complete_it(tmp_path):

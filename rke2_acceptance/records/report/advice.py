@@ -551,7 +551,9 @@ def build_selection_options(
     attested = [
         gate.id
         for gate in open_gates
-        if (gate.attested and not gate.needs_authorization) or gate.id in unattested
+        if (gate.attested and not gate.needs_authorization)
+        or gate.id in unattested
+        or gate.id in graph.rules.measured_and_attested_gates
     ]
     attest_options = [f"--attest={gate_id}=TEXT" for gate_id in attested]
     if attest_options:

@@ -173,9 +173,13 @@ def _format_runbook_progress(
     graph = log.build_graph()
     for warning in list_left_out_warnings(log, graph):
         yield from layout.wrap_text("warning: ", warning)
-    if edited := list(dict.fromkeys(status.gate.id for status in statuses if status.is_edited)):
-        note = "the code has changed since the PASS, which still counts"
-        yield from layout.wrap_text("edited: ", f"{format_first_names(edited, 10)}: {note}")
+    edited: dict[str | None, dict[str, None]] = {}
+    for status in statuses:
+        if status.is_edited:
+            edited.setdefault(status.note, {})[status.gate.id] = None
+    for note, ids in edited.items():
+        text = f"{format_first_names(list(ids), 10)}: {note}; the verdict still counts"
+        yield from layout.wrap_text("edited: ", text)
     if not log.undo_tracker.frozen:
         gate_ids = None if show_all else _list_left_out_of_chosen_phases(graph)
         yield from format_left_out_lines(graph, gate_ids)

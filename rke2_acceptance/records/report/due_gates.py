@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -63,12 +64,11 @@ def list_due_runs(statuses: Sequence[GateStatus], log: LogState) -> list[DueRun]
         if due_in_phase := [status for status in due if status.gate.phase is phase]:
             runs += _split_phase(due_in_phase, in_phase, graph, log)
         runs += _list_adopted_drills(phase, runnable, statuses, graph)
-        if any(status.gate.id == graph.rules.restore_gate for status in due_in_phase):
-            runs += (DueRun([status]) for status in after_restore)
-            after_restore = []
-    runs += (DueRun([status]) for status in after_restore if not status.counts_as_done)
-    current_phase = _find_phase_in_progress(runs, graph, log)
-    return sorted(runs, key=lambda run: (run.phase is not current_phase, _can_wait(run, log)))
+    is_restore_due = any(status.gate.id == graph.rules.restore_gate for status in due)
+    runs += (
+        DueRun([status]) for status in after_restore if is_restore_due or not status.counts_as_done
+    )
+    return _sort_by_urgency(runs, graph, log)
 
 
 def describe_attestations(gate_ids: Iterable[str], log: LogState) -> list[str]:
@@ -129,7 +129,8 @@ def _split_into_stages(run: DueRun, in_phase: Sequence[GateStatus], log: LogStat
     carried_out = {
         stage_by_key[status.key]
         for status in in_phase
-        if _get_verdict(status) in {Verdict.PASS, Verdict.ATTESTED} and not status.gate.is_declared
+        if _get_verdict(status) in {Verdict.PASS, Verdict.ATTESTED, Verdict.ACCEPTED}
+        and not status.gate.is_declared
     }
     if stages[-1] in carried_out:
         return [run]
@@ -169,16 +170,36 @@ def _list_adopted_drills(
         yield DueRun(drills, (reason,))
 
 
-def _can_wait(run: DueRun, log: LogState) -> bool:
-    """Return whether the run blocks nothing, and the operator has tried or declined it before.
+def _sort_by_urgency(runs: Sequence[DueRun], graph: TaskGraph, log: LogState) -> list[DueRun]:
+    """Return the runs in the runbook's order, except where a run that blocks nothing can wait.
 
-    Advising it again and again would hide the steps that can make progress.
+    It waits for the checks that a change of the cluster has made necessary, and for a phase that is
+    in progress. It comes last once the operator has tried or declined it, because advising it again
+    and again would hide the steps that can make progress. A deferred gate follows the restore test,
+    which would invalidate it.
     """
-    verdicts = set(map(_get_verdict, run.statuses))
-    if not log.rules.can_block(run.phase, has_workers=log.current.has_workers):
-        return verdicts == {Verdict.UNKNOWN}
-    is_only_proof = all(status.gate.drill and status.is_satisfied for status in run.statuses)
-    return is_only_proof and Verdict.ATTESTED not in verdicts
+    current_phase = _find_phase_in_progress(runs, graph, log)
+    has_workers = log.current.has_workers
+    restore_gate = graph.rules.restore_gate
+    last_recheck = -math.inf
+    for run in runs:
+        is_stale = any(status.invalid_reason for status in run.statuses)
+        if is_stale or graph.rules.is_past(run.phase, has_workers=has_workers):
+            last_recheck = max(last_recheck, run.phase.position)
+
+    def get_position(run: DueRun) -> tuple[float, bool]:
+        verdicts = set(map(_get_verdict, run.statuses))
+        if not graph.rules.can_block(run.phase, has_workers=has_workers):
+            comes_last = verdicts == {Verdict.UNKNOWN}
+        elif all(status.gate.drill and status.is_satisfied for status in run.statuses):
+            comes_last = Verdict.ATTESTED not in verdicts
+        elif restore_gate and waits_for_restore(run.statuses[0], log):
+            return graph.get_gate(restore_gate).phase.position, True
+        else:
+            return -math.inf if run.phase is current_phase else run.phase.position, False
+        return math.inf if comes_last else max(last_recheck, run.phase.position), True
+
+    return sorted(runs, key=get_position)
 
 
 def _find_phase_in_progress(runs: Sequence[DueRun], graph: TaskGraph, log: LogState) -> Step | None:

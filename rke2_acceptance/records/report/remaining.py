@@ -34,13 +34,20 @@ def format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iter
     graph = log.build_graph()
     chosen = [status for status in statuses if status.gate.id not in graph.optional_gate_ids]
     open_gates = compute_done_progress(log).group_open_gates(graph)
-    caveats = {status.key: status.caveat for status in chosen if status.caveat}
+    caveats = {status.key for status in chosen if status.caveat}
+    accepted = {
+        status.key: status.caveat
+        for status in statuses
+        if status.caveat and status.record and status.record.acceptance
+    }
     due: dict[Step, list[str]] = {}
     unmet: dict[str, list[str]] = {}
     finished = dict.fromkeys(status.gate.phase for status in chosen)
     for phase, proofs in open_gates.items():
         for proof in (proof for proof in proofs if proof.gate not in graph.optional_gate_ids):
             finished.pop(phase, None)
+            if proof.key in accepted:
+                continue
             if proof.gate in graph.procedure.removed:
                 due.setdefault(phase, []).append(f"{proof.gate} (removed)")
             elif proof.key in caveats or proof.gate in graph.left_out:
@@ -53,6 +60,8 @@ def format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iter
     yield from _format_open_phases(due, statuses, log)
     for reason, gate_ids in unmet.items():
         yield from layout.wrap_text("unmet ", f"{_join_ids(gate_ids)}: {to_single_line(reason)}")
+    for key, acceptance in accepted.items():
+        yield from layout.wrap_text("ACCEPTED  ", to_single_line(f"{key}: {acceptance}"))
 
 
 def _name_finished_phase(phase: Step, statuses: Sequence[GateStatus]) -> str:
@@ -72,7 +81,9 @@ def _format_open_phases(
     """Yield the open gates of the phase that is due, and the other open phases in running order."""
     by_phase: dict[Step, list[str]] = {}
     for run in list_due_runs(statuses, log):
-        by_phase.setdefault(run.phase, [status.gate.id for status in run.statuses])
+        # A drill that is done may be repeated as proof for another phase, which is the open one.
+        if not all(status.gate.drill and status.counts_as_done for status in run.statuses):
+            by_phase.setdefault(run.phase, [status.gate.id for status in run.statuses])
     phases = list(by_phase)
     # No command can be advised for these phases, so they keep their place in the runbook.
     for phase in (phase for phase in open_ids if phase not in by_phase):
@@ -155,4 +166,6 @@ def describe_completion(log: LogState) -> str:
     optional = log.build_graph().optional_gate_ids
     if optional and all(proof.gate in optional for proof in progress.unsatisfied):
         return "nothing remains: every gate of your runbook is done"
-    return "nothing is due, but the Definition of Done is NOT complete; `log dod` shows why"
+    open_ids = list(dict.fromkeys(proof.gate for proof in progress.unsatisfied))
+    missing = f" without a PASS of {format_first_names(open_ids, 3)}" if open_ids else ""
+    return f"nothing is due, but the Definition of Done stays unmet{missing}"

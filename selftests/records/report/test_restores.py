@@ -264,7 +264,7 @@ def test_the_loss_is_a_prediction_only_until_the_reset():
 def test_status_names_a_finished_restore(runs):
     runs.reset()
     runs.finish()
-    [line] = [line for line in format_status_lines(runs.log, AT) if "first" in line.split()]
+    [line] = [line for line in format_status_lines(runs.log, AT) if line.startswith("Restore")]
     assert line.startswith("Restore first of ")
     assert line.endswith(": restored")
 

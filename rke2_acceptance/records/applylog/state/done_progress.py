@@ -14,6 +14,7 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTE, StatusEvaluator
 from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
 from rke2_acceptance.records.applylog.state.restores import LoggedRestore
 
 
@@ -98,6 +99,7 @@ class DoneProgress:
 
     items: tuple[CriterionResult, ...]
     unsatisfied: tuple[GateEvidence, ...]
+    newly_applicable: frozenset[str] = frozenset()  # These gates are due, but reopen no phase.
 
     @property
     def complete(self) -> bool:
@@ -112,7 +114,11 @@ class DoneProgress:
         for proof in self.unsatisfied:
             if gate := graph.procedure.gates.get(proof.gate):
                 by_phase.setdefault(gate.phase, []).append(proof)
-        return by_phase
+        return {
+            phase: proofs
+            for phase, proofs in by_phase.items()
+            if not self.newly_applicable.issuperset(proof.gate for proof in proofs)
+        }
 
 
 def compute_done_progress(log: LogState) -> DoneProgress:
@@ -146,7 +152,14 @@ def compute_done_progress(log: LogState) -> DoneProgress:
         if not proof.is_satisfied and (proof.gate not in replaced or proof.has_failed)
     ]
     unsatisfied += [GateEvidence(record.key, record) for record in log.open_undos]
-    return DoneProgress(items, tuple(unsatisfied))
+    started = {record.gate for record in log.historical.records.values()}
+    begun_phases = {gate.phase for gate in graph.gates if gate.id in started}
+    newly_applicable = frozenset(
+        gate.id
+        for gate in graph.gates
+        if gate.phase in begun_phases and is_newly_applicable(gate, log, graph)
+    )
+    return DoneProgress(items, tuple(unsatisfied), newly_applicable)
 
 
 def _count_restore(item: CriterionResult, restore: LoggedRestore) -> CriterionResult:

@@ -41,7 +41,7 @@ class PhaseEntry:
     def state(self) -> str | None:
         """Return the word on its badge, or None if none of its gates has run."""
         verdicts = {record.verdict for record in self.records}
-        for verdict in (Verdict.FAIL, Verdict.UNKNOWN):
+        for verdict in (Verdict.FAIL, Verdict.UNKNOWN, Verdict.ACCEPTED):
             if verdict in verdicts:
                 return verdict
         if self.is_done:

@@ -52,7 +52,7 @@ def format_status(story):
 
 def test_an_unproved_outage_keeps_its_phases_open_and_is_proposed_in_order():
     story = adopt()
-    assert "done  phase B, E, D, D2, G\n" in format_status(story)
+    assert "done  phase B, E, D, D2, G (G.9 DEFERRED)\n" in format_status(story)
     assert "unmet C.6, F6-2, F6-2R: outage not proved" in format_status(story)
     first_ids = [step.gate_ids[0] for step in list_steps(story)]
     assert first_ids[:4] == ["0.1", "C.6", "W-1", "F0.plan"]

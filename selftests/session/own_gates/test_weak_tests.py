@@ -208,7 +208,7 @@ def test_a_gate_that_was_edited_after_its_pass_is_marked_and_still_counts(reposi
     repository.write(EDITED.format(size=20))
     repository.run("-m", "gate_two")
     status = repository.run("status", is_command=True)
-    assert "edited: one.1: the code has changed since the PASS" in status
+    assert "edited: one.1: its code has changed since its PASS" in status
     assert "done phase one, two" in status
     page = (repository.log_directory / "apply-log.html").read_text()
     assert page.count("its code has changed since its PASS") >= 1

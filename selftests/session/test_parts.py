@@ -18,7 +18,7 @@ from rke2_acceptance.records.applylog.state.done_progress import (
     CriterionState,
     compute_done_progress,
 )
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, list_gate_statuses
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
 from rke2_acceptance.session.order.selection import report_left_out_failures
 from rke2_acceptance.session.run_state import RunState
@@ -122,6 +122,24 @@ def test_an_existing_cluster_with_workers_is_never_told_to_adopt():
         if not task.gate.drill:
             builder.decide(task.key)
     assert format_status(builder.log).endswith("next: pytest --gate=C.5,C.6 --authorize=NAME")
+
+
+def can_block(log, gate_id):
+    graph = log.build_graph()
+    return StatusEvaluator(log, graph).can_block(graph.get_gate(gate_id))
+
+
+def test_a_gate_that_an_earlier_release_left_out_blocks_only_once_it_has_failed():
+    builder = start_run(LogBuilder(), ALL_PARTS - {Part.HUBBLE}, left_out=["E.7"]).bind()
+    assert not can_block(builder.log, "E.7")
+    assert can_block(builder.log, "E.6")
+    builder.decide("E.7", Verdict.FAIL)
+    assert can_block(builder.log, "E.7")
+
+
+def test_a_gate_blocks_as_soon_as_its_part_is_added():
+    builder = start_run(LogBuilder(), ALL_PARTS - {Part.CILIUM}, left_out=["E.7"]).bind()
+    assert can_block(start_run(builder, ALL_PARTS).log, "E.7")
 
 
 def test_removing_a_part_does_not_hide_a_failure():

@@ -24,6 +24,7 @@ from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.records.applylog.record import GateRecord, LogLine, parse_name_set
 from rke2_acceptance.records.applylog.restore import RESTORE_ID
 from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
 
 EDITED_NOTE: Final = "its code has changed since its PASS"
 EDITED_NOTES: Final = (EDITED_NOTE,)
@@ -99,6 +100,7 @@ class StatusEvaluator:
 
     def __init__(self, log: LogState, graph: TaskGraph) -> None:
         self._graph, self._rules, self._nodes = graph, graph.rules, graph.nodes
+        self._log = log
         self.has_workers = log.current.has_workers
         self._current, self._historical, self._latest_records = (
             log.current,
@@ -127,6 +129,8 @@ class StatusEvaluator:
 
     def can_block(self, gate: Gate) -> bool:
         """Return whether the gate can still block others."""
+        if is_newly_applicable(gate, self._log, self._graph):
+            return False
         return self._rules.can_block(gate.phase, has_workers=self.has_workers)
 
     def list_statuses(self) -> list[GateStatus]:

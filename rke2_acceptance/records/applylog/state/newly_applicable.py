@@ -1,6 +1,6 @@
 """Recognizes the gates that apply to a cluster only since the suite was upgraded."""
 
-from rke2_acceptance.procedures.gates import Gate
+from rke2_acceptance.procedures.gates import Gate, GateScope
 from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.record import LineKind, parse_name_set
 from rke2_acceptance.records.applylog.state.log_state import LoggedCluster, LogState
@@ -12,8 +12,9 @@ def is_newly_applicable(gate: Gate, log: LogState, graph: TaskGraph) -> bool:
     Such a gate is due, but it holds up no later phase until it has been measured. This is not true
     of a gate that applies because a part was added to the inventory.
     """
-    has_run = gate.id in log.historical.records or gate.id in log.historical.invalidated
-    if has_run or gate.is_declared or gate.drill or not gate.requires:
+    if gate.is_declared or gate.drill or gate.scope is not GateScope.CLUSTER or not gate.requires:
+        return False
+    if gate.id in log.historical.records or gate.id in log.historical.invalidated:
         return False
     required_parts = graph.procedure.get_required_parts(gate)
     return any(

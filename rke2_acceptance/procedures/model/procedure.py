@@ -298,13 +298,18 @@ class TaskGraph:
 
     def list_checks_before_drills(self, gate_ids: Iterable[str]) -> set[str]:
         """Return the read-only gates that are added to a run for the drills among these gates."""
-        return {
-            prerequisite.id
+        return self.filter_checks_before_drills(
+            prerequisite
             for gate in map(self.get_gate, gate_ids)
-            if gate.drill and self.rules.checks_again_before_drills
+            if gate.drill
             for prerequisite in self.list_prerequisites(gate)
-            if not (prerequisite.needs_authorization or prerequisite.creates)
-        }
+        )
+
+    def filter_checks_before_drills(self, prerequisites: Iterable[Gate]) -> set[str]:
+        """Return the ids of those prerequisites of a drill that run again before it."""
+        if not self.rules.checks_again_before_drills:
+            return set()
+        return {gate.id for gate in prerequisites if not (gate.needs_authorization or gate.creates)}
 
     def exclude_repeated_gates(self, keys: Iterable[str]) -> set[str]:
         """Return the keys, except those of gates that only run as part of another step."""

@@ -362,13 +362,14 @@ def _covers_all_checks(keys: set[str], graph: TaskGraph) -> bool:
 
 
 def _covers_entire_phases(keys: set[str], graph: TaskGraph) -> bool:
-    """Return whether the keys include every gate of their phases, not counting drills."""
+    """Return whether the keys cover their phases, apart from drills that were not selected."""
+    selected_ids = {task.gate.id for task in graph.tasks if task.key in keys}
     phase_keys = graph.exclude_repeated_gates(keys)
     phases = {task.gate.phase for task in graph.tasks if task.key in phase_keys}
     return all(
         task.key in keys
         for task in graph.tasks
-        if task.gate.phase in phases and not task.gate.drill
+        if task.gate.phase in phases and (not task.gate.drill or task.gate.id in selected_ids)
     )
 
 

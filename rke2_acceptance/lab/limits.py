@@ -73,6 +73,8 @@ def choose_limits(world: World, *, has_faults: bool, rtt: float) -> dict[str, fl
     limits |= _flatten(_FIXED_PERIODS)
     # Allow for the round-trip time, so that latency alone does not cause a timeout.
     limits = {name: round(seconds + 20 * rtt, 6) for name, seconds in limits.items()}
+    # An undo timer must outlast up to three waits, each of which has just grown.
+    limits |= {name: round(limits[name] + 40 * rtt, 6) for name in limits if "undo_" in name}
     return limits | _flatten(_INTERVALS) | world.limits
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.limit_bounds import list_limit_warnings
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
 from rke2_acceptance.records.applylog.errors import LedgerError
@@ -67,6 +68,8 @@ def load_cluster(config: pytest.Config) -> Cluster | None:
         config.pluginmanager.register(discovering)
     if cluster:
         config.stash[CLUSTER] = cluster
+        for warning in list_limit_warnings(cluster.limits):
+            sys.stderr.write(f"warning: {warning}\n")
     return cluster
 
 

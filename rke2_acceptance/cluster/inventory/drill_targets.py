@@ -6,6 +6,7 @@ Only the inventory is read, so `--plan` and a real run agree.
 from collections.abc import Callable, Iterable
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+from rke2_acceptance.cluster.inventory.limit_bounds import find_undo_refusal
 
 _MIN_MEMBERS_TO_LOSE_ONE = 3
 
@@ -79,7 +80,7 @@ def find_server_stop_refusal(cluster: Cluster) -> str | None:
             f"the inventory does not say how to stop a server; add `stop_method: killall` to "
             f"{cluster.source.name}, which also ends all pods on the stopped server"
         )
-    return None
+    return find_undo_refusal(cluster.limits, "undo_outage")
 
 
 def find_outage_target_refusal(name: str, cluster: Cluster) -> str | None:
@@ -99,7 +100,8 @@ def find_failover_refusal(cluster: Cluster) -> str | None:
     """Return why the VIP of this cluster cannot be moved in a drill, or None if it can."""
     if len(cluster.api_servers) == 1:
         return f"{cluster.api_servers[0].name} is the only API server, so none can take the VIP"
-    return find_reason_not_to_move_vip(cluster)
+    short_undo = find_undo_refusal(cluster.limits, "undo_failover")
+    return find_reason_not_to_move_vip(cluster) or short_undo
 
 
 def find_reason_not_to_move_vip(cluster: Cluster, ssh_addresses: Iterable[str] = ()) -> str | None:
@@ -121,7 +123,7 @@ def find_drain_refusal(cluster: Cluster) -> str | None:
     if len(list_workload_nodes(cluster)) == 1:
         name = cluster.workers[0].name
         return f"{name} is the only agent and the servers are tainted: its pods have nowhere to go"
-    return None
+    return find_undo_refusal(cluster.limits, "undo_drain")
 
 
 def find_reboot_refusal(cluster: Cluster) -> str | None:

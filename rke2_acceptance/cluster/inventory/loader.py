@@ -29,7 +29,7 @@ from rke2_acceptance.cluster.inventory.cluster import (
     Waiver,
 )
 from rke2_acceptance.cluster.inventory.document import InventoryError, YamlValue
-from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.cluster.inventory.limit_bounds import build_limits
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.inventory.schema.keys import DEFAULT_IMAGES, INVENTORY, SETTINGS
 from rke2_acceptance.cluster.inventory.schema.reader import Reader, Section
@@ -190,7 +190,7 @@ class _ClusterBuilder:
             control_plane_taint=root["control_plane_taint"],
             stop_method=root["stop_method"],
             outage_target=root["outage_target"],
-            limits=Limits(**root.get_section("limits").values),
+            limits=build_limits(root.get_section("limits").values),
             gateway=root["gateway"] and _build_gateway(root["gateway"]),
             controller={
                 name: self._directory / path for name, path in (root["controller"] or {}).items()

@@ -34,6 +34,11 @@ def build_undo(script, **fields):
     return Undo(wetopi().node(TARGET), script, "", 1, RUN, "shop.1", 5, **fields)
 
 
+def format_timer(script):
+    """Return the command that creates the timer, without the one that pins its deadline."""
+    return build_undo(script).arm_request.command.rpartition(" && sudo -n sh -c")[0]
+
+
 def list_files(lab):
     return lab.run_checked(TARGET, f"sudo -n ls {RUNTIME_DIRECTORY}")
 
@@ -47,7 +52,7 @@ def list_files(lab):
 )
 @pytest.mark.parametrize("role", ["fault", "undo"])
 def test_a_real_shell_gets_the_text_from_a_file_that_is_then_gone(tmp_path, script, role):
-    line = format_fault(script) if role == "fault" else build_undo(script).arm_request.command
+    line = format_fault(script) if role == "fault" else format_timer(script)
     store, _, start = line.replace(RUNTIME_DIRECTORY, str(tmp_path)).rpartition(" && ")
     assert start.endswith(".sh")
     assert "$" not in start
@@ -65,7 +70,7 @@ def test_a_real_shell_gets_the_text_from_a_file_that_is_then_gone(tmp_path, scri
 
 @pytest.mark.parametrize("script", ["echo $1", "true; true", "true\ntrue", "echo 'a' && true"])
 def test_systemd_gets_no_character_that_it_could_change(script):
-    for line in (format_fault(script), build_undo(script).arm_request.command):
+    for line in (format_fault(script), format_timer(script)):
         assert set("$;\n").isdisjoint(line.partition("systemd-run")[2])
 
 
@@ -74,6 +79,19 @@ def test_every_unit_gets_the_home_of_root(script):
     for line in (format_fault(script), build_undo(script).arm_request.command):
         options = line.partition("systemd-run")[2].partition(" -- ")[0]
         assert "-E HOME=/root" in options
+
+
+@pytest.mark.parametrize(
+    ("armed", "expected"),
+    [("9000000005", "OnStartupSec=9000000000us 10min"), ("", "OnActiveSec=10min")],
+)
+def test_a_reload_finds_a_fixed_deadline_or_else_the_original_one(tmp_path, armed, expected):
+    *_, script, name, timer = shlex.split(build_undo("true").arm_request.command)
+    (tmp_path / timer).write_text("[Timer]\nOnActiveSec=10min\n")
+    systemctl = f'systemctl() {{ case "$*" in *Userspace*) echo 5;; *) echo {armed};; esac; }}; '
+    script = systemctl + script.replace("/run/systemd/transient", str(tmp_path))
+    subprocess.run(["/bin/sh", "-c", script, name, timer], check=bool(armed))
+    assert (tmp_path / timer).read_text() == f"[Timer]\n{expected}\n"
 
 
 @pytest.mark.parametrize("prefix", ["sudo -n ", ""])

@@ -89,7 +89,7 @@ def check_scripts(directory):
         yield f"the files' owners and modes are {modes}"
     # The timers must fire after the reload however busy the host is, so they are brought forward.
     for undo in undos:
-        run(f"sed -i s/^OnActiveSec=.*/OnActiveSec=1s/ /run/systemd/transient/{undo.unit}.timer")
+        run(f"sed -i s/^OnStartupSec=.*/OnActiveSec=1s/ /run/systemd/transient/{undo.unit}.timer")
     run("systemctl daemon-reload")
     wait_for("the timers have undone everything", f'[ -z "$({LIST_UNITS})" ]')
     for name in SCRIPTS:
@@ -97,6 +97,23 @@ def check_scripts(directory):
         for role in ("fault", "undo"):
             if (observed := run(f"cat {directory}/{name}.{role}")) != expected:
                 yield f"the {role} `{name}` printed {observed!r}, expected {expected!r}"
+
+
+def check_reloads_keep_the_deadline(directory):
+    """Yield a problem if a reload moves a timer's deadline, and let a timer fire amid reloads."""
+    undo = build_undo("pinned", "true", after=600)
+    run(undo.arm_request.command)
+    deadlines = set()
+    for _ in range(2):
+        run("systemctl daemon-reload")
+        deadlines.add(run(f"systemctl show -p NextElapseUSecMonotonic {undo.unit}.timer"))
+    is_waiting = run(f"systemctl show --value -p SubState {undo.unit}.timer").strip() == "waiting"
+    if len(deadlines) > 1 or not is_waiting:
+        yield f"a reload has moved the deadline: {deadlines}"
+    run(undo.disarm_request.command)
+    run(build_undo("fired", f"touch {directory}/fired").arm_request.command)
+    wait_for("the timer fires amid reloads", f"systemctl daemon-reload; test -e {directory}/fired")
+    wait_for("its units are gone", f'[ -z "$({LIST_UNITS})" ]')
 
 
 def check_failed_undo():
@@ -129,6 +146,7 @@ def main():
         problems = [
             *check_systemd_expands(),
             *check_scripts(directory),
+            *check_reloads_keep_the_deadline(directory),
             *check_failed_undo(),
             *check_files_are_removed(),
         ]

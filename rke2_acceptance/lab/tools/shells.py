@@ -37,6 +37,8 @@ async def bash(call: Invocation) -> int:
         else [call.name, *options.positional]
     )
     shell.script_name, *shell.arguments = arguments
+    if shell.script_name == "pin-deadline":
+        return 0  # A reload does not restart a simulated timer.
     if shell.script_name == "send-bursts":
         send_bursts(call, shell.arguments)
         return 0

@@ -127,7 +127,7 @@ def test_each_timer_waits_for_the_allowed_outage_and_is_then_retried(servers):
     servers.set_limits(undo_outage=1000.0)
     run_drill(servers)
     for host in CPS:
-        assert servers.commands[f"arm {host}"].command == (
+        assert servers.commands[f"arm {host}"].command.partition(" && ")[0] == (
             f"sudo -n systemd-run --quiet --unit={TIMER} --on-active=1000s "
             "--timer-property=AccuracySec=1s --property=Type=oneshot "
             "--property=Restart=on-failure --property=RestartSec=50s "

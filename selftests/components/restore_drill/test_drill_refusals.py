@@ -93,7 +93,7 @@ def test_the_reset_has_its_path_and_environment_and_no_time_limit(servers):
 def test_each_timer_asks_the_first_server_is_retried_and_stops_no_step(servers):
     run_drill(servers)
     for host in CPS:
-        command = servers.commands[f"arm {host}"].command
+        command = servers.commands[f"arm {host}"].command.partition(" && sudo -n sh -c")[0]
         assert command.endswith(f" {wetopi().first_control_plane.address}'")
         assert "--property=Restart=on-failure" in command
         assert "systemctl" not in command

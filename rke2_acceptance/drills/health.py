@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any, Protocol
 
 from rke2_acceptance.cluster.queries.findings import Findings, format_findings, require_no_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -15,6 +16,19 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.inventory.parts import Part
     from rke2_acceptance.cluster.queries.requests import Client
+
+
+class DisruptionKind(Enum):
+    """How a node goes down."""
+
+    STOP = auto()
+    """RKE2 is stopped or restarted, while its containers keep running."""
+    KILLALL = auto()
+    """RKE2 is stopped, and `rke2-killall.sh` ends its containers."""
+    DRAIN = auto()
+    REBOOT = auto()
+    RESET = auto()
+    """All servers are stopped, and etcd is reset to one member."""
 
 
 class _Context(Protocol):
@@ -35,7 +49,7 @@ class _Context(Protocol):
         ...
 
 
-def _raise_not_configured(_cluster: Cluster, _client: Client, *_nodes: Node) -> Findings:
+def _raise_not_configured(*_arguments: object) -> Findings:
     """Raise InconclusiveError because the drill has no health check."""
     raise InconclusiveError("no health check is configured for this drill")
 
@@ -49,12 +63,17 @@ class HealthChecks:
         check_only_control_planes: Returns findings if the cluster has more than its control plane.
         check_no_restore_guard: Returns findings if the node has the guard of a restore.
         check_killall: Returns findings if the node's `rke2-killall.sh` could delete RKE2's data.
+        check_disruption: Takes a drill's context, and returns findings if the nodes must not go
+            down in this way or would not return.
     """
 
     check_health: Callable[[Cluster, Client], Findings] = _raise_not_configured
     check_only_control_planes: Callable[[Cluster, Client], Findings] = _raise_not_configured
     check_no_restore_guard: Callable[[Cluster, Client, Node], Findings] = _raise_not_configured
     check_killall: Callable[[Cluster, Client, Node], Findings] = _raise_not_configured
+    check_disruption: Callable[[Any, Sequence[Node], DisruptionKind], Findings] = (
+        _raise_not_configured
+    )
 
 
 def require_healthy(

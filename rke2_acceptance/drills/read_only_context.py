@@ -18,12 +18,13 @@ from rke2_acceptance.cluster.queries.findings import check_all, format_findings,
 from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.drills.health import HealthChecks
+from rke2_acceptance.drills.disruptive_commands import CommandEffect, list_effects
+from rke2_acceptance.drills.health import DisruptionKind, HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.units import DrillUnits
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.findings import Findings
@@ -65,6 +66,7 @@ class ReadOnlyContext:
         record_fact: Adds a named value to the gate's line in the log, and to its report.
         list_hosts_behind: Returns the hosts whose SSH connection passes through the named node.
         list_ssh_addresses: Returns the addresses to which the suite connects, including jump hosts.
+        accepted: The reasons of `--accept` by obstacle, or None if this drill can accept none.
         interrupt_message: Describes what Ctrl-C would do at this moment.
     """
 
@@ -89,6 +91,7 @@ class ReadOnlyContext:
         default=lambda _name: (), kw_only=True
     )
     list_ssh_addresses: Callable[[], Iterable[str]] = field(default=tuple, kw_only=True)
+    accepted: Mapping[str, str] | None = field(default=None, kw_only=True)
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _recovery_deadline: float | None = None
@@ -114,14 +117,27 @@ class ReadOnlyContext:
         """
         self._refuse_on_findings(self.checks.check_no_restore_guard, nodes)
 
+    def require_may_go_down(self, nodes: Sequence[Node], kind: DisruptionKind) -> None:
+        """Check that the nodes may go down in this way, and would return. No recovery asks this.
+
+        Raises:
+            DrillRefusedError: An obstacle was measured.
+            InconclusiveError: It is unknown whether data or the suite's way in would be lost.
+        """
+        findings = self.checks.check_disruption(self, nodes, kind)
+        # A plan cannot know which results the measurement has left in the cache.
+        self.clear_cache()
+        if findings:
+            raise DrillRefusedError(format_findings(findings, "the drill is refused"))
+
     def require_safe_killall(self, node: Node, command: str) -> None:
         """Check that a command does not run an `rke2-killall.sh` that could delete RKE2's data.
 
         Raises:
-            DrillRefusedError: The command names that script, and the node's script is not safe.
+            DrillRefusedError: The command runs that script, and the node's script is not safe.
             InconclusiveError: The node could not be queried.
         """
-        if "rke2-killall" in command:
+        if CommandEffect.KILLALL in list_effects(command):
             self._refuse_on_findings(self.checks.check_killall, [node])
 
     def _refuse_on_findings(

@@ -10,10 +10,11 @@ import pytest
 from rke2_acceptance.cluster.queries.host.machine import parse_boot_id
 from rke2_acceptance.cluster.queries.kube.model import parse_list
 from rke2_acceptance.cluster.queries.kube.workloads import Budget, ReplicaSet
-from rke2_acceptance.components.control_plane.outage import parse_listeners, parse_mounts
+from rke2_acceptance.components.control_plane.outage import parse_mounts
 from rke2_acceptance.components.etcd.snapshots import parse_snapshot_list
 from rke2_acceptance.components.etcd.status import parse_member_statuses
 from rke2_acceptance.components.nodes.journal import parse_journal, parse_pod_log
+from rke2_acceptance.components.nodes.server_ports import parse_listeners
 from rke2_acceptance.components.restore_drill.snapshot import parse_marker
 from rke2_acceptance.components.restore_drill.verification import parse_pod_sandboxes
 from rke2_acceptance.components.restore_drill.workloads_before_restore import (

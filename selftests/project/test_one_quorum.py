@@ -58,7 +58,7 @@ def test_no_other_module_computes_a_majority():
 @pytest.mark.parametrize(
     "module",
     [
-        "operations.roll_checks.next_node",
+        "operations.disruption.control_plane",
         "operations.roll_checks.skips",
         "components.etcd.etcd",
         "components.etcd.spare_quorum",

@@ -3,10 +3,13 @@
 from rke2_acceptance.components.nodes.start_rules.settings_on_disk import get_shared_host
 from rke2_acceptance.operations.roll_checks import charts, endpoint, target
 from rke2_acceptance.operations.roll_checks.context import RollContext
-from rke2_acceptance.operations.roll_checks.startup.prerequisites import check_prerequisites
-from rke2_acceptance.operations.roll_checks.startup.settings import check_configuration
+from rke2_acceptance.operations.roll_checks.disruption import (
+    check_configuration,
+    check_ports,
+    check_prerequisites,
+    check_rejoin,
+)
 from rke2_acceptance.operations.roll_checks.startup.target_settings import check_target_settings
-from rke2_acceptance.operations.roll_checks.startup.tokens import check_node_passwords, check_tokens
 from rke2_acceptance.operations.roll_checks.waiting import wait_until
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import before, next_node, node
@@ -47,7 +50,7 @@ def test_configuration(roll: RollContext) -> None:
 @before.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token(roll: RollContext) -> None:
     """Each node has the cluster's token and its own node password."""
-    roll.require(check_tokens, check_node_passwords)
+    roll.require(check_rejoin)
     roll.facts["observed"] = (
         "The join credentials of the nodes have no unaccepted difference from the cluster's."
     )
@@ -85,7 +88,7 @@ def test_configuration_of_node(roll: RollContext) -> None:
 @next_node.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token_of_node(roll: RollContext) -> None:
     """The node has the cluster's token and its own node password."""
-    roll.require(check_tokens, check_node_passwords)
+    roll.require(check_rejoin, check_ports)
     roll.facts["observed"] = (
         f"The join credentials of {roll.node.name} have no unaccepted difference from the "
         "cluster's."

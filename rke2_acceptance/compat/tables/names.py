@@ -14,6 +14,8 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "sure": "require_known",
         "understood": "parse_stdout",
     },
+    "procedures.rolls.checks.startup.node_password": {"check_node_passwords": "check_rejoin"},
+    "procedures.rolls.checks.startup.tokens": {"check_tokens": "check_rejoin"},
     "asking.clock": {"CLOCK": "CLOCK_COMMAND"},
     "asking.fields": {"parsed": "parse_json"},
     "asking.findings": {

@@ -29,12 +29,11 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.host.partial_results import (
     list_unknown_reasons,
-    parse_or_unknown,
 )
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult, classify_connect_error
 from rke2_acceptance.cluster.queries.kube.nodes import NodeList, Nodes
 from rke2_acceptance.cluster.queries.polling import Deadline
-from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.cluster.queries.requests import (
     ConnectionRejected,
     NoResponse,
@@ -59,8 +58,6 @@ from rke2_acceptance.components.control_plane.outage_coverage import (
 from rke2_acceptance.components.control_plane.outage_leases import check_leases_renewed
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
-    check_etcd_tolerates_member_loss,
-    check_etcd_voter_on_every_server,
 )
 from rke2_acceptance.components.etcd.status import (
     EtcdStatus,
@@ -69,8 +66,11 @@ from rke2_acceptance.components.etcd.status import (
 )
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.killall import Killall, build_killall_script
+from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT
+from rke2_acceptance.components.nodes.server_ports import ServerPorts
 from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.drills.availability.gaps import AllowedGap
+from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages
@@ -93,14 +93,11 @@ _VOLUME_MOUNT_POINT_PATTERN = re.compile(
 )
 _CEPH_FILESYSTEM_TYPES = frozenset({"ceph", "fuse.ceph", "fuse.ceph-fuse"})
 
-ETCD_CLIENT_PORT = 2379
-ETCD_PEER_PORT = 2380
 _KILL_MODE_EXPLANATION = (
     "RKE2's unit has KillMode=process: stopping it alone leaves etcd and kube-apiserver running, "
     "and `systemctl is-active` says nothing about them; `stop_method: killall` stops them"
 )
 _SURVIVOR_EXPLANATION = "the process has survived rke2-killall.sh, or was started again"
-_LISTENER_LINE = re.compile(r"LISTEN\s+\d+\s+\d+\s+(?P<socket>\S+:\d{1,5})\s+\S+(?:\s.*)?")
 
 _KILLALL_SCRIPT = "/usr/local/bin/rke2-killall.sh"
 # The rest of the step's time is for the checks around the script, and for naming a hung mount.
@@ -198,14 +195,12 @@ class Ports(Observer):
     def for_node(self, node: Node) -> Query[PortStatus]:
         """Probe the node's etcd and API ports, if it has them, and list its listening sockets."""
         network = self.cluster.network
-        ports = (ETCD_CLIENT_PORT, ETCD_PEER_PORT, network.api_port, network.supervisor_port)
-        port_filter = " or ".join(f"sport = :{port}" for port in ports)
         roles = {ETCD_CLIENT_PORT: node.runs_etcd, network.api_port: node.runs_api_server}
         probes, sockets = yield (
             {port: self._probe_port(node, port) for port in roles if roles[port]},
-            self.command_on(node.name, f"sudo -n ss -Hltn '( {port_filter} )'"),
+            or_unknown(self.observer_for(ServerPorts).listeners.subquery(node)),
         )
-        return PortStatus(node.name, probes, parse_or_unknown(sockets, parse_listeners))
+        return PortStatus(node.name, probes, sockets)
 
     def _probe_port(
         self, node: Node, port: int
@@ -227,14 +222,6 @@ def _describe_server_roles(node: Node) -> tuple[str, str]:
     if not node.runs_etcd:
         return "the API server", "6443"
     return "etcd and the API server", f"{ETCD_CLIENT_PORT} and 6443"
-
-
-def parse_listeners(text: str) -> tuple[str, ...]:
-    """Parse `ss -Hltn` into `address:port` strings. Empty output means that nothing listens."""
-    lines = [_LISTENER_LINE.fullmatch(line.strip()) for line in text.splitlines() if line.strip()]
-    if not all(lines):
-        raise ParseError("a line is not a listening TCP socket")
-    return tuple(line["socket"] for line in lines if line)
 
 
 def check_server_ports_open(ports: PortStatus) -> Findings:
@@ -346,20 +333,14 @@ class ControlPlaneOutage(Drill):
         self._held_vip = False
 
     def prepare(self) -> Node:
-        """Choose and return the node to stop, after checking quorum, ports and volumes."""
+        """Choose and return the node to stop, after checking its ports and mounted volumes."""
         cluster = self.context.cluster
         requested = [node for node in cluster.control_planes if node.name == self.target_name]
         refuse_if(find_server_stop_refusal(cluster))
         self.target = requested[0] if requested else self._choose_target()
         if not cluster.has(Part.RUNBOOK_SITE):
             self._refuse_if_volumes_are_mounted()
-        check_etcd = (
-            check_etcd_tolerates_member_loss
-            if self.target.runs_etcd
-            else check_etcd_voter_on_every_server
-        )
         self.context.require(
-            lambda: check_etcd(self.etcd.membership(), cluster),
             lambda: check_server_ports_open(self.ports.for_node(self.target)),
             lambda: check_killall_unmounts_no_volume(self.target, cluster, self.context.client),
             failure_message="the drill was not started",
@@ -442,6 +423,11 @@ class ControlPlaneOutage(Drill):
         return self.undo_by_starting(
             RKE2_SERVER_UNIT, self.target, self.context.cluster.limits.undo_outage
         )
+
+    def list_disruptions(self) -> Sequence[tuple[Node, DisruptionKind]]:
+        """Return the target, which is stopped with the inventory's stop method."""
+        is_killall = self.context.cluster.stop_method is StopMethod.KILLALL
+        return [(self.target, DisruptionKind.KILLALL if is_killall else DisruptionKind.STOP)]
 
     def fault_steps(self) -> Sequence[Step]:
         """Return the steps that stop the target's server with the inventory's stop method."""

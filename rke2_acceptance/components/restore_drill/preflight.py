@@ -27,7 +27,6 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.control_plane.outage import (
     Mounts,
     NodeMounts,
-    build_server_stop_steps,
     check_killall_unmounts_no_volume,
 )
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_enough_space
@@ -52,6 +51,7 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
     check_encryption_unchanged,
 )
+from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.units import check_no_leftover_units
 
 if TYPE_CHECKING:
@@ -257,14 +257,12 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
     """Raise unless the cluster meets every precondition of a restore. Nothing is changed.
 
     This checks the snapshot's path, the markers, configuration, token, encryption, disk space, VM
-    snapshots, the servers' roles, killall scripts, mounted volumes and leftovers of earlier drills.
+    snapshots, the servers' roles, mounted volumes, leftovers of earlier drills, and whether every
+    server would return.
     """
     cluster, client = context.cluster, context.client
     first, nodes = cluster.first_control_plane, cluster.control_planes
     context.clear_cache()
-    for node in nodes:
-        for step in build_server_stop_steps(node, context):
-            context.require_safe_killall(node, step.argv)
     markers, encryption = Markers(cluster, client), Encryption(cluster, client)
     setup = ServerSetups(cluster, client)
 
@@ -301,6 +299,7 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
         *(partial(check_killall_unmounts_no_volume, node, cluster, client) for node in nodes),
         failure_message="the restore was not started",
     )
+    context.require_may_go_down(nodes, DisruptionKind.RESET)
 
 
 def _check_runs_etcd(node: Node) -> Findings:

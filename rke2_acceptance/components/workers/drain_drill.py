@@ -44,6 +44,7 @@ from rke2_acceptance.components.workers.worker_drill import (
     check_node_cordoned,
     check_node_schedulable,
 )
+from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.run_drill import DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step, StepMode, format_step_unit_glob
@@ -185,6 +186,10 @@ class WorkerDrain(WorkerDrill):
         return build_uncordon_undo(
             self.target, self.context.cluster, self.context.run, self.context.gate
         )
+
+    def list_disruptions(self) -> Sequence[tuple[Node, DisruptionKind]]:
+        """Return the worker that is drained."""
+        return [(self.target, DisruptionKind.DRAIN)]
 
     def fault_steps(self) -> Sequence[Step]:
         """Return the step that starts the drain on the first server, and start its deadline."""

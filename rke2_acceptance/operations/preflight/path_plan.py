@@ -7,6 +7,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.components.nodes.server_ports import ETCD_PORTS, list_used_ports
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -100,16 +101,9 @@ def _list_pairs(hosts: Sequence[PathHost]) -> list[tuple[PathHost, PathHost]]:
 
 def _list_server_ports(source: Node, host: PathHost) -> list[Port]:
     """Return the ports of the control plane that a node uses on another host."""
-    target = host.node
-    ports = []
-    if target.role is Role.CONTROL_PLANE:
-        ports.append(Port(TCP, 9345, "RKE2's supervisor"))
-    if target.runs_api_server:
-        ports.append(Port(TCP, 6443, "the Kubernetes API"))
+    used = [Port(TCP, *port) for port in list_used_ports(source, host.node).items()]
+    etcd_ports = [port for port in used if port.number in ETCD_PORTS]
+    ports = [port for port in used if port not in etcd_ports]
     if host.advertised:
         ports += [replace(port, is_advertised=True) for port in ports]
-    if target.runs_etcd and source.role is Role.CONTROL_PLANE:
-        ports.append(Port(TCP, 2379, "etcd's clients"))
-    if target.runs_etcd and source.runs_etcd:
-        ports.append(Port(TCP, 2380, "etcd's peers"))
-    return ports
+    return ports + etcd_ports

@@ -39,9 +39,9 @@ from rke2_acceptance.components.nodes.start_rules.tokens import (
 from rke2_acceptance.components.nodes.start_rules.versions import check_version_accepts_node
 from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
+from rke2_acceptance.operations.disruption.settings import find_running_settings
 from rke2_acceptance.operations.restore.conditions import format_acceptance_hint
 from rke2_acceptance.operations.restore.observation import RestoreObserver
-from rke2_acceptance.operations.roll_checks.startup.nodes import find_running_settings
 from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 if TYPE_CHECKING:

@@ -11,6 +11,10 @@ from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated, sanitize
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.secrets.encryption import Encryption, check_servers_agree
+from rke2_acceptance.operations.disruption.control_plane import (
+    check_leader_and_alarms,
+    describe_members,
+)
 from rke2_acceptance.operations.roll_checks import versions
 from rke2_acceptance.operations.roll_checks.baseline import (
     get_labels,
@@ -18,9 +22,9 @@ from rke2_acceptance.operations.roll_checks.baseline import (
     is_managed_label,
     query_versions,
 )
-from rke2_acceptance.operations.roll_checks.etcd import check_leader_and_alarms, query_members
+from rke2_acceptance.operations.roll_checks.etcd import query_members
 from rke2_acceptance.operations.roll_checks.next_node import VERSION_CHECKS
-from rke2_acceptance.operations.roll_checks.sentences import describe_members, describe_versions
+from rke2_acceptance.operations.roll_checks.sentences import describe_versions
 from rke2_acceptance.operations.roll_checks.waiting import check_each_node
 from rke2_acceptance.procedures.rolls.rules import format_skip_option
 

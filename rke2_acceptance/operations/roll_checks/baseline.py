@@ -13,19 +13,17 @@ The baseline has these keys, and contains no annotation and no Secret:
 from __future__ import annotations
 
 import re
-import shlex
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.lists import read_pages, request_list
-from rke2_acceptance.cluster.queries.kube.model import ObjectT, decode_page
+from rke2_acceptance.cluster.queries.kube.named_objects import read_list
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes, RegisteredNode
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.storage import Claim
 from rke2_acceptance.cluster.queries.ownership import is_network_test_namespace
 from rke2_acceptance.cluster.queries.requests import KubeGet
-from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.installation import get_image_version, normalize_version
 from rke2_acceptance.operations.health.checks.versions import StaticPods
 from rke2_acceptance.operations.roll_checks.charts import record_charts
@@ -38,9 +36,9 @@ from rke2_acceptance.procedures.rolls.state import RELEASE_LABEL
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Taint
     from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.kube.model import ObjectT
     from rke2_acceptance.cluster.queries.kube.workloads import Workload
     from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.cluster.queries.requests import Result
     from rke2_acceptance.operations.roll_checks.context import RollContext
 
 CNI_AGENT: Final = r"[^/]+/((rke2-)?canal|calico-node|cilium|kube-flannel(-ds)?)"
@@ -54,12 +52,6 @@ _MANAGED_LABEL: Final = re.compile(
 )
 # These follow a node's conditions and its cordon, which other gates check.
 _MANAGED_TAINT: Final = re.compile(r"node\.(kubernetes|cilium)\.io/.*|\w+ClusterAutoscaler")
-
-
-def read_list(result: Result, kind: type[ObjectT]) -> dict[str, ObjectT]:
-    """Return the objects of a list by `namespace/name`, except those that are being deleted."""
-    listing = objects.parse_response(result, lambda text: decode_page(text, kind))
-    return {sanitize(str(item.metadata), 320): item for item in listing.items if not item.deleting}
 
 
 def query_list(cluster: Cluster, path: str, kind: type[ObjectT]) -> Query[dict[str, ObjectT]]:
@@ -101,12 +93,6 @@ def read_pods(roll: RollContext, node: str | None = None) -> Query[list[PodObjec
         for pod in read_pages(roll.client, first_page, PodObject)
         if not pod.finished and not is_network_test_namespace(pod.namespace)
     ]
-
-
-def format_kubectl(verb: str, kind: str, name: str) -> str:
-    """Return the kubectl command for an object that is named as `namespace/name`."""
-    namespace, _, name = sanitize(name, 320).partition("/")
-    return shlex.join(["kubectl", "-n", namespace, verb, kind.lower(), name])
 
 
 def get_labels(node: RegisteredNode) -> dict[str, str]:

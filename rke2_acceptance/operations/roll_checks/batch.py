@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.custom_resources import LonghornVolume
+from rke2_acceptance.cluster.queries.kube.named_objects import read_list
 from rke2_acceptance.cluster.queries.kube.pods import summarize_pods
 from rke2_acceptance.cluster.queries.kube.scheduling import Scheduler
 from rke2_acceptance.cluster.queries.kube.storage import LonghornReplica, PersistentVolume
@@ -26,14 +27,9 @@ from rke2_acceptance.common.messages.text import (
     format_first_names,
     sanitize,
 )
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance
 from rke2_acceptance.operations.roll_checks import preflight
-from rke2_acceptance.operations.roll_checks.baseline import (
-    query_workloads,
-    read_list,
-    read_nodes,
-    read_pods,
-)
-from rke2_acceptance.operations.roll_checks.context import find_acceptance
+from rke2_acceptance.operations.roll_checks.baseline import query_workloads, read_nodes, read_pods
 from rke2_acceptance.operations.roll_checks.plans import find_drained_nodes
 from rke2_acceptance.operations.roll_checks.workload_states import is_system_namespace
 from rke2_acceptance.procedures.rolls.events import RollKind, RollSetting

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, PermanentFinding
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.cluster.queries.host.machine import Machines
 from rke2_acceptance.cluster.queries.host.units import (
     Units,
@@ -14,8 +14,9 @@ from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.operations.roll_checks import certificates, replacement
+from rke2_acceptance.operations.roll_checks.disruption import measure_for_roll
 from rke2_acceptance.operations.roll_checks.maintenance import SAVED_STATE, format_advice, get_saved
 from rke2_acceptance.procedures.rolls.events import RollKind
 
@@ -78,22 +79,7 @@ def check_node_changed(roll: RollContext) -> Query[Findings]:
 
 def check_installed_version(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the binary on disk has the version that the node ran before."""
-    installed = yield roll.query(Installation).binary_version.subquery(roll.node)
-    expected = _list_versions(roll)
-    if installed in expected:
-        return ()
-    return (
-        PermanentFinding(
-            f"the rke2 binary on disk is {excerpt(installed)}",
-            where=roll.node.name,
-            expected=f"expected {' or '.join(expected)}",
-            details=["every start of RKE2 activates the binary on disk"],
-            hint=Fix(
-                f"if RKE2 has not started with it yet, install {expected[0]} again\n"
-                "if it has, do not downgrade the node: abandon this roll, and run an upgrade"
-            ),
-        ),
-    )
+    return (yield from measure_for_roll(roll, Question.SAME_VERSION, versions=_list_versions(roll)))
 
 
 def check_running_version(roll: RollContext) -> Query[Findings]:

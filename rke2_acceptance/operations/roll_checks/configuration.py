@@ -30,8 +30,8 @@ from rke2_acceptance.components.nodes.start_rules.shared_settings import (
 )
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
+from rke2_acceptance.operations.disruption.settings import get_running_settings
 from rke2_acceptance.operations.roll_checks.maintenance import find_peer, format_advice
-from rke2_acceptance.operations.roll_checks.startup.nodes import get_running_settings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

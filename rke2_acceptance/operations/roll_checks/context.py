@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
@@ -25,6 +23,7 @@ from rke2_acceptance.common.findings.catalog import all_codes_have_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.majority import count_quorum
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance, offer_acceptance
 from rke2_acceptance.operations.health import registry
 from rke2_acceptance.operations.health.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.operations.health.context import HealthContext
@@ -32,7 +31,7 @@ from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.procedures.rolls.state import Roll
@@ -198,18 +197,8 @@ class RollContext(Context):
                 brief = Finding(parts.observed, where=parts.where, expected=parts.expected)
                 self.warn(f"accepted ({reason}): {brief}")
             else:
-                remaining.append(self._offer_acceptance(finding))
+                remaining.append(offer_acceptance(finding, self.check, "roll"))
         return tuple(remaining)
-
-    def _offer_acceptance(self, finding: str) -> str:
-        """Return the finding with the option that would accept it as the last step of its hint."""
-        if not isinstance(finding, Finding) or "--accept" in finding.hint:
-            return finding
-        is_one_object = finding.where and " " not in finding.where
-        name = f"{self.check}={finding.where}" if is_one_object else self.check
-        step = f"to accept it for this roll, add --accept={shlex.quote(f'{name}: REASON')}"
-        hint = type(finding.hint)("\n".join(filter(None, (finding.hint, step))))
-        return finding.copy_with(hint=hint)
 
     def _apply_policy(self, findings: list[str]) -> Iterable[str]:
         """Return the findings that are not accepted. An accepted one hides no unknown result."""
@@ -218,31 +207,6 @@ class RollContext(Context):
     def _get_wait_policy(self, within: float) -> WaitPolicy:
         """Return the policy under which the gates of a step share one timeout."""
         return WaitPolicy("roll", within, self.limits.roll_poll, self.limits.roll_settle)
-
-
-def find_acceptance(
-    accepted: Mapping[str, str], names: Collection[str], locations: Sequence[str]
-) -> str | None:
-    """Return the reason with which a finding about these locations was accepted, if it was.
-
-    Args:
-        accepted: The reasons by `NAME` or `NAME=OBJECT`. The object may be a pattern, for those
-            whose names change, such as Longhorn's budgets.
-        names: The names of the finding's gate, or of its health check and its code.
-        locations: The hosts or objects of the finding. Each of them must be accepted.
-    """
-    lowercase_names = {name.lower() for name in names}
-    reasons: dict[str, str] = {}
-    for entry, reason in accepted.items():
-        name, has_object, pattern = entry.partition("=")
-        if name.lower() not in lowercase_names:
-            continue
-        if not has_object:
-            return reason
-        for location in locations:
-            if location == pattern or fnmatchcase(location, pattern):
-                reasons.setdefault(location, reason)
-    return reasons[locations[0]] if locations and reasons.keys() >= set(locations) else None
 
 
 def _check_quorum(consistency_facts: Mapping[str, Any]) -> Iterator[Finding]:

@@ -14,13 +14,13 @@ from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.status import (
     check_member,
-    check_single_leader,
 )
-from rke2_acceptance.operations.roll_checks.sentences import describe_members
+from rke2_acceptance.operations.disruption.control_plane import (
+    check_leader_and_alarms,
+    describe_members,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from rke2_acceptance.components.etcd.status import MemberState
     from rke2_acceptance.operations.roll_checks.context import RollContext
 
@@ -29,21 +29,6 @@ def query_members(roll: RollContext) -> Query[list[MemberState]]:
     """Return etcd's members, as another server than the step's node sees them."""
     return EtcdMembers(roll.cluster.with_skipped_nodes, roll.client).seen_by_peers.subquery(
         roll.current_node
-    )
-
-
-def check_leader_and_alarms(
-    members: Sequence[MemberState], *, allow_absent_leader: bool = False
-) -> Findings:
-    """Return the learners and the alarms, or else findings unless there is exactly one leader."""
-    problems = tuple(
-        next(check_member(member)) for member in members if member.is_learner or member.errors
-    )
-    responding = [member for member in members if member.responds]
-    if not (problems or responding):
-        return (build_etcd_finding("no etcd member responds"),)
-    return problems or tuple(
-        check_single_leader(responding, allow_absent_leader=allow_absent_leader)
     )
 
 

@@ -14,9 +14,9 @@ from rke2_acceptance.cluster.queries.kube.storage import Claim
 from rke2_acceptance.common.findings.catalog import find_entry, has_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance
 from rke2_acceptance.operations.health.rolls import is_about_chart_installer
 from rke2_acceptance.operations.roll_checks.charts import are_servers_mixed
-from rke2_acceptance.operations.roll_checks.context import find_acceptance
 from rke2_acceptance.operations.roll_checks.maintenance import is_repaired
 from rke2_acceptance.operations.roll_checks.workload_states import (
     has_pod_records,

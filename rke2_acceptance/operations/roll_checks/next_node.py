@@ -12,43 +12,31 @@ from rke2_acceptance.cluster.queries.findings import (
     Findings,
     Fix,
     Level,
-    combine_findings,
 )
-from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
-from rke2_acceptance.cluster.queries.kube import objects
-from rke2_acceptance.cluster.queries.kube.custom_resources import LonghornVolume
-from rke2_acceptance.cluster.queries.kube.nodes import Nodes
-from rke2_acceptance.cluster.queries.query import Query, or_unknown
-from rke2_acceptance.cluster.queries.requests import HttpResponse
-from rke2_acceptance.cluster.queries.results import Unknown
-from rke2_acceptance.common.messages.text import format_count, join_abbreviated, sanitize
-from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
-from rke2_acceptance.components.etcd.majority import count_quorum
-from rke2_acceptance.components.etcd.status import MemberState, check_member
+from rke2_acceptance.cluster.queries.kube.named_objects import format_kubectl
+from rke2_acceptance.common.messages.text import format_count, sanitize
+from rke2_acceptance.components.etcd.status import check_member
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
-from rke2_acceptance.components.nodes.units import check_unit_running
+from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.operations.roll_checks import recovery, versions
-from rke2_acceptance.operations.roll_checks.baseline import (
-    format_kubectl,
-    query_claims,
-    query_versions,
-    read_list,
-)
-from rke2_acceptance.operations.roll_checks.etcd import check_leader_and_alarms, query_members
+from rke2_acceptance.operations.roll_checks.baseline import query_claims, query_versions
+from rke2_acceptance.operations.roll_checks.disruption import may_be_broken, measure_for_roll
+from rke2_acceptance.operations.roll_checks.etcd import query_members
 from rke2_acceptance.operations.roll_checks.recovery import CORE_CHECKS
-from rke2_acceptance.operations.roll_checks.sentences import describe_members, describe_nodes
+from rke2_acceptance.operations.roll_checks.sentences import describe_nodes
 from rke2_acceptance.operations.roll_checks.waiting import (
     check_each_node,
     find_first_cause,
     with_acceptances_of,
 )
-from rke2_acceptance.procedures.rolls.events import EventType, RollKind, RollSetting
+from rke2_acceptance.procedures.rolls.events import EventType, RollSetting
 from rke2_acceptance.procedures.rolls.rules import format_skip_option, list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.components.nodes.readiness import Heartbeat
     from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
 
@@ -59,17 +47,6 @@ VERSION_CHECKS: Final[tuple[RollCheck, ...]] = (
     versions.check_api_version,
 )
 """The checks that a node runs the target at every layer."""
-
-
-def may_be_broken(roll: RollContext) -> bool:
-    """Return whether the step's node may be broken, because it is resumed or to be replaced.
-
-    `watch` and some pipelines always pass `--resume`, which excuses nothing for a pending node.
-    """
-    if roll.current_node is None:
-        return False
-    has_begun = roll.node.name in list_nodes_in_transition(roll.state)
-    return roll.state.kind is RollKind.REPLACE or (has_begun and bool(roll.options.get("resume")))
 
 
 def list_nodes_that_may_be_down(roll: RollContext) -> list[str]:
@@ -93,96 +70,24 @@ def list_hosts_to_check(roll: RollContext) -> set[str]:
     return hosts.difference(list_nodes_that_may_be_down(roll))
 
 
-def explain_outage(cluster: Cluster, node: Node) -> str | None:
-    """Return why the API is lost while the node is down, or None if it stays up."""
-    if node.runs_etcd and len(cluster.etcd_nodes) == 2:
-        return "etcd has two members and needs both for quorum"
-    if node.runs_etcd and len(cluster.etcd_nodes) == 1:
-        return "it has the only etcd member"
-    if cluster.api_servers == (node,):
-        return "it has the only API server"
-    return None
-
-
 def check_no_outage(roll: RollContext) -> Query[Findings]:
     """Return a finding, for the operator to accept, if the API is lost while the node is down."""
-    yield None
-    if (reason := explain_outage(roll.cluster, roll.node)) is None:
-        members = format_count(len(roll.cluster.etcd_nodes), "etcd member")
-        servers = format_count(len(roll.cluster.api_servers), "API server")
-        roll.record_observed(f"The inventory lists {members} and {servers}.", "next.outage")
-        return ()
-    finding = Finding(
-        f"the Kubernetes API will be down while {roll.node.name} restarts, because {reason}",
-        where=roll.node.name,
-        hint="to acknowledge the outage, repeat the command with --accept='next.outage: REASON'",
-    )
-    return (finding,)
+    return measure_for_roll(roll, Question.OUTAGE)
 
 
 def check_quorum_without_node(roll: RollContext) -> Query[Findings]:
     """Return findings unless etcd has no learner or alarm, and keeps quorum without the node."""
-    if not roll.cluster.etcd_nodes:
-        return ()
-    members: list[MemberState] = yield query_members(roll)
-    roll.record_observed(describe_members(members), "next.quorum")
-    name = roll.node.name
-    others = [member for member in members if member.node != name]
-    if findings := check_leader_and_alarms(others or members, allow_absent_leader=True):
-        return findings
-    if not may_be_broken(roll) and (findings := check_leader_and_alarms(members)):
-        return findings
-    needed = count_quorum(members)
-    if roll.node.runs_etcd and len(roll.cluster.etcd_nodes) <= 2:
-        # The outage cannot be avoided, and `check_no_outage` announces it.
-        needed = len(others)
-    # A skipped member may be switched off at any time.
-    others = [member for member in others if member.node not in roll.state.skipped]
-    problems = [problem for member in others if (problem := next(check_member(member), None))]
-    if (healthy := len(others) - len(problems)) >= needed:
-        return ()
-    finding = build_etcd_finding(
-        f"etcd would lose quorum without {name}: {healthy} of its other members "
-        f"{'is' if healthy == 1 else 'are'} healthy",
-        expected=f"expected at least {needed}",
-        details=[problem.observed for problem in problems],
-    )
-    return (finding,)
+    return measure_for_roll(roll, Question.QUORUM)
 
 
 def check_other_api_server(roll: RollContext) -> Query[Findings]:
     """Return findings unless an API server on another node is ready, if the cluster has one."""
-    others = [node for node in roll.cluster.api_servers if node != roll.node]
-    results: list[Findings | Unknown] = yield [
-        or_unknown(recovery.check_api_ready(replace(roll, current_node=node))) for node in others
-    ]
-    if ready := [node.name for node, result in zip(others, results, strict=True) if result == ()]:
-        roll.record_observed(f"/readyz answered `ok` on {join_abbreviated(ready)}.", "next.api")
-    return () if () in results else roll.combine_results(results)
+    return measure_for_roll(roll, Question.API)
 
 
 def check_other_vip_holder(roll: RollContext) -> Query[Findings]:
     """Return a finding unless keepalived runs on another server, which can then hold the VIP."""
-    others = [node for node in roll.cluster.api_servers if node != roll.node]
-    units = yield [or_unknown(roll.query(Units).keepalived.subquery(node)) for node in others]
-    problems: list[str] = []
-    unknown: list[str] = []
-    for node, unit in zip(others, units, strict=True):
-        if isinstance(unit, Unknown):
-            unknown.append(unit.reason)
-        elif findings := check_unit_running(unit, node.name):
-            problems.append(Finding(findings[0]).headline)
-        else:
-            observed = f"On {node.name}, {unit.name} is {unit.active} ({unit.sub})."
-            roll.record_observed(observed, "next.vip")
-            return ()
-    finding = Finding(
-        f"no other server can take over the VIP from {roll.node.name}",
-        where=roll.node.name,
-        details=problems,
-        hint=Diagnose("\n".join(format_unit_hint(node.name, "keepalived") for node in others)),
-    )
-    return combine_findings(() if unknown else [finding], unknown)
+    return measure_for_roll(roll, Question.VIP)
 
 
 def check_claims(roll: RollContext) -> Query[Findings]:
@@ -218,28 +123,7 @@ def check_claims(roll: RollContext) -> Query[Findings]:
 
 def check_longhorn_volumes(roll: RollContext) -> Query[Findings]:
     """Return a finding for each Longhorn volume that lacks replicas, if there is Longhorn."""
-    result = yield objects.build_list_request(roll.cluster, LonghornVolume.path)
-    if isinstance(result, HttpResponse) and result.status == 404:
-        roll.facts["left_out"] = {"replicated volumes": "this cluster has no Longhorn"}
-        return ()
-    # A node that is down degrades every volume with a replica on it, until the node is repaired.
-    is_down = may_be_broken(roll) and (yield _is_down(roll))
-    return tuple(
-        Finding(
-            f"the Longhorn volume {name} is {volume.status.robustness}",
-            where=name,
-            expected="expected all of its replicas to be healthy",
-            hint=Diagnose(format_kubectl("describe", "volumes.longhorn.io", name)),
-        )
-        for name, volume in read_list(result, LonghornVolume).items()
-        if volume.status.robustness in ({"faulted"} if is_down else {"faulted", "degraded"})
-    )
-
-
-def _is_down(roll: RollContext) -> Query[bool]:
-    """Return whether the step's node is not Ready or no longer registered."""
-    registered = yield roll.query(Nodes).node_object.subquery(roll.node)
-    return registered is None or registered.ready_status != "True"
+    return measure_for_roll(roll, Question.VOLUMES)
 
 
 def check_servers_upgraded(roll: RollContext) -> Query[Findings]:

@@ -9,7 +9,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.identity import Identity
-from rke2_acceptance.operations.roll_checks.next_node import explain_outage
+from rke2_acceptance.operations.disruption.control_plane import explain_outage
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 

@@ -32,8 +32,8 @@ from rke2_acceptance.common.messages.text import (
 )
 from rke2_acceptance.components.etcd.reclaim import format_size
 from rke2_acceptance.components.etcd.snapshot_files import parse_available_bytes
+from rke2_acceptance.operations.disruption.control_plane import explain_outage
 from rke2_acceptance.operations.roll_checks.baseline import read_nodes, read_pods
-from rke2_acceptance.operations.roll_checks.next_node import explain_outage
 from rke2_acceptance.operations.roll_checks.plans import find_drained_nodes
 from rke2_acceptance.operations.roll_checks.workload_states import is_system_namespace
 from rke2_acceptance.procedures.rolls.events import RollKind

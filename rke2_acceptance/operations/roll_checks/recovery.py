@@ -19,6 +19,7 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.host.units import Units, parse_start_time
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.model import LONG_AGO
+from rke2_acceptance.cluster.queries.kube.named_objects import format_kubectl
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes, build_node_request, parse_node
 from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
@@ -29,8 +30,9 @@ from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.pods.system_components import format_pod_state
+from rke2_acceptance.operations.disruption.control_plane import check_api_server_ready
 from rke2_acceptance.operations.roll_checks import etcd, versions
-from rke2_acceptance.operations.roll_checks.baseline import CNI_AGENT, format_kubectl
+from rke2_acceptance.operations.roll_checks.baseline import CNI_AGENT
 from rke2_acceptance.operations.roll_checks.versions import (
     check_api_version,
     check_kubelet_version,
@@ -125,11 +127,7 @@ def check_api_server(roll: RollContext) -> Query[Findings]:
 
 def check_api_ready(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the node's own API server, if it has one, is ready."""
-    if not (node := roll.node).runs_api_server:
-        return ()
-    readyz = yield roll.query(Api).local_response.subquery(node, "/readyz")
-    observed = f"its API server is not ready ({readyz})"
-    return () if readyz.ready else (Finding(observed, where=node.name, hint=format_log_hint(node)),)
+    return check_api_server_ready(roll, roll.node)
 
 
 def _check_secret_readable(roll: RollContext) -> Query[Findings]:

@@ -12,7 +12,7 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.etcd.snapshots import Snapshots
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.operations.roll_checks.next_node import may_be_broken
+from rke2_acceptance.operations.roll_checks.disruption import may_be_broken
 from rke2_acceptance.operations.roll_checks.snapshots import WORKSTATION, read_local_file
 
 if TYPE_CHECKING:

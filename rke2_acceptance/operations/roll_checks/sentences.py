@@ -10,20 +10,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.components.etcd.status import MemberState
-
-
-def describe_members(members: Sequence[MemberState]) -> str:
-    """Describe etcd's voters, its learners, its leader and its alarms."""
-    voters = count_and_name((member.node for member in members if not member.is_learner), "voter")
-    learners = count_and_name((member.node for member in members if member.is_learner), "learner")
-    leaders = count_and_name((member.node for member in members if member.is_leader), "leader")
-    responding = sum(member.responds for member in members)
-    errors = sum(len(member.errors) for member in members)
-    return (
-        f"etcd lists {voters}, {learners} and {leaders}. {responding} of "
-        f"{format_count(len(members), 'member')} responded, with {format_count(errors, 'alarm')}."
-    )
 
 
 def describe_nodes(nodes: Sequence[RegisteredNode | None]) -> str:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, combine_findings
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
@@ -12,12 +13,18 @@ from rke2_acceptance.components.restore_drill.workloads_before_restore import (
     ClusterWorkloads,
     check_only_control_planes,
 )
-from rke2_acceptance.drills.health import HealthChecks
+from rke2_acceptance.drills.health import DisruptionKind, HealthChecks
+from rke2_acceptance.operations.disruption.assessment import assess
+from rke2_acceptance.operations.disruption.model import Disruption
+from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.findings import Findings
     from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.drills.read_only_context import ReadOnlyContext
 
 
 def _check_only_control_planes(cluster: Cluster, client: Client) -> Findings:
@@ -38,6 +45,23 @@ def _check_killall(cluster: Cluster, client: Client, node: Node) -> Findings:
     return tuple(check_killall_is_safe(node.name, Killall(cluster, client).endangered_mounts(node)))
 
 
+def _check_disruption(
+    context: ReadOnlyContext, nodes: Sequence[Node], kind: DisruptionKind
+) -> Findings:
+    """Return the obstacles that refuse a drill, and show and log everything else that was found."""
+    disruption = Disruption(nodes, kind, list_hosts_behind=context.list_hosts_behind)
+    policy = POLICIES[Caller.RESTORE_DRILL if kind is DisruptionKind.RESET else Caller.DRILL]
+    assessment = assess(context.cluster, context.client, disruption, policy, context.accepted)
+    for note in dict.fromkeys(assessment.notes):
+        context.log("check before the disruption", state="done", why=note)
+        context.add_note(f"{context.gate}: {note}")
+    return combine_findings(chain.from_iterable(assessment.refusals.values()), ())
+
+
 DRILL_HEALTH_CHECKS = HealthChecks(
-    check_control_plane_health, _check_only_control_planes, _check_no_restore_guard, _check_killall
+    check_control_plane_health,
+    _check_only_control_planes,
+    _check_no_restore_guard,
+    _check_killall,
+    _check_disruption,
 )

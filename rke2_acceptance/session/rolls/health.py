@@ -32,8 +32,9 @@ from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAM
 from rke2_acceptance.components.etcd.status import EtcdStatus, list_etcd_versions
 from rke2_acceptance.components.nodes.pins import format_pin_line
 from rke2_acceptance.drills.locks import DrillLocks
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance
 from rke2_acceptance.operations.health.registry import HOST_CHECKS
-from rke2_acceptance.operations.roll_checks.context import find_acceptance
+from rke2_acceptance.operations.roll_checks.disruption import may_be_broken
 from rke2_acceptance.operations.roll_checks.maintenance import is_repaired
 from rke2_acceptance.operations.roll_checks.new_failures import (
     CounterWatch,
@@ -42,7 +43,7 @@ from rke2_acceptance.operations.roll_checks.new_failures import (
     is_left_to_workload_gates,
     is_yet_to_be_repaired,
 )
-from rke2_acceptance.operations.roll_checks.next_node import list_hosts_to_check, may_be_broken
+from rke2_acceptance.operations.roll_checks.next_node import list_hosts_to_check
 from rke2_acceptance.procedures.rolls.rules import format_skip_option
 from rke2_acceptance.records.report.problems import group_by_cause
 

@@ -9,8 +9,9 @@ from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance
 from rke2_acceptance.operations.health.context import HealthContext
-from rke2_acceptance.operations.roll_checks.context import RollContext, find_acceptance
+from rke2_acceptance.operations.roll_checks.context import RollContext
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import Roll
 from rke2_acceptance.records.applylog.health.results import get_findings, serialize_finding

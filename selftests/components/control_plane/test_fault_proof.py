@@ -11,9 +11,9 @@ from rke2_acceptance.components.control_plane.outage import (
     check_no_volumes_mounted,
     check_server_ports_closed,
     check_server_ports_open,
-    parse_listeners,
     parse_mounts,
 )
+from rke2_acceptance.components.nodes.server_ports import parse_listeners
 from selftests.components.drill_world import SILENT, build_drill_world, node
 from selftests.components.world import Reply
 

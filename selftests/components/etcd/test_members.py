@@ -7,7 +7,7 @@ import pytest
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.etcd import Etcd
 from rke2_acceptance.components.etcd.status import MemberState
-from rke2_acceptance.operations.roll_checks.etcd import check_leader_and_alarms
+from rke2_acceptance.operations.disruption.control_plane import check_leader_and_alarms
 from selftests.components.texts import etcdctl
 from selftests.components.world import Reply, healthy
 

@@ -25,11 +25,12 @@ from rke2_acceptance.components.nodes.private_files import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.cluster.queries.requests import Result
 
 PASSWORD_PATH: Final = "/etc/rancher/node/password"
@@ -39,13 +40,20 @@ _SCRYPT_MEMORY_BYTES: Final = 64 * 1024 * 1024
 
 
 def check_node_password(
-    ctx: Context, node: Node, *, is_resumed: bool = False
+    ctx: Context,
+    node: Node,
+    *,
+    is_resumed: bool = False,
+    read_api: Callable[[KubeGet], KubeGet | Query[Result]] = lambda request: request,
 ) -> Generator[Any, Any, None]:
-    """Yield a finding if the servers would not give the node's name back to it."""
+    """Yield a finding if the servers would not give the node's name back to it.
+
+    `read_api` can replace the request for the Secret with a query that reads it in another way.
+    """
     name = f"{node.name}.node-password.rke2"
     files, response = yield (
         ctx.query(PrivateFiles).read.subquery(node, [PASSWORD_PATH]),
-        KubeGet(Secret.path_of(name, "kube-system"), ctx.limits.kubectl, secret=True),
+        read_api(KubeGet(Secret.path_of(name, "kube-system"), ctx.limits.kubectl, secret=True)),
     )
     file = files[PASSWORD_PATH]
     delete_secret = f"kubectl -n kube-system delete secret {name}"

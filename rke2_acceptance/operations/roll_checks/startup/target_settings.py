@@ -20,8 +20,8 @@ from rke2_acceptance.components.nodes.start_rules.versions import (
     check_removed_settings,
 )
 from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.operations.roll_checks.disruption import describe_disruption
 from rke2_acceptance.operations.roll_checks.maintenance import build_command
-from rke2_acceptance.operations.roll_checks.startup.nodes import check_nodes_to_restart
 from rke2_acceptance.operations.roll_checks.target import get_target
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ _VERSIONED_IMAGES: Final = (
 
 def check_target_settings(roll: RollContext) -> Query[Findings]:
     """Return a finding for everything on a node with which the target would not start."""
-    return check_nodes_to_restart(roll, partial(_check_node, roll))
+    return describe_disruption(roll).check_each_node(partial(_check_node, roll))
 
 
 def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.operations.roll_checks.next_node import explain_outage
+from rke2_acceptance.operations.disruption.control_plane import explain_outage
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from selftests.operations.health.harness import delete, fault, load_example, merge, reply
 from selftests.operations.rolls.harness import serve_roll

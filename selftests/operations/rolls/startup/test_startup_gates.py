@@ -5,10 +5,12 @@ import json
 import pytest
 
 from rke2_acceptance.lab.model.provision import get_join_secret
-from rke2_acceptance.operations.roll_checks.startup.prerequisites import check_prerequisites
-from rke2_acceptance.operations.roll_checks.startup.settings import check_configuration
+from rke2_acceptance.operations.roll_checks.disruption import (
+    check_configuration,
+    check_prerequisites,
+    check_rejoin,
+)
 from rke2_acceptance.operations.roll_checks.startup.target_settings import check_target_settings
-from rke2_acceptance.operations.roll_checks.startup.tokens import check_tokens
 from rke2_acceptance.procedures.rolls.events import RollKind
 from selftests.operations.health.harness import ROOT, delete, fault, merge, reply
 from selftests.operations.rolls.harness import serve_roll
@@ -431,7 +433,7 @@ def test_what_is_stored_for_the_next_boot_stops_only_a_reboot(lab, path, text, s
 @pytest.mark.parametrize(
     ("change", "check", "phrase"),
     [
-        (without("token"), check_tokens, "has `server` but no `token`"),
+        (without("token"), check_rejoin, "has `server` but no `token`"),
         (drop_in("tls-sans: [a]"), check_configuration, "did you mean `tls-san`?"),
         (drop_in("<<: {debug: true}"), check_configuration, "ignores the settings that `<<`"),
     ],
@@ -482,6 +484,6 @@ def test_the_example_clusters_pass_without_a_warning(tmp_path, example):
     with serve_roll(tmp_path, example) as lab:
         lab.create_roll(target=NEXT_MINOR)
         context = lab.build_context("before.configuration")
-        checks = (check_configuration, check_tokens, check_prerequisites, check_target_settings)
+        checks = (check_configuration, check_rejoin, check_prerequisites, check_target_settings)
         assert not context.evaluate(*checks)
         assert not context.facts

@@ -1,0 +1,1 @@
+"""Measures whether a node may go down, and whether it would return."""

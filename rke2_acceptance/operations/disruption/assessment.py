@@ -1,0 +1,155 @@
+"""The one measurement before a node goes down, and its evaluation under a caller's policy."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Findings,
+    Level,
+)
+from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
+from rke2_acceptance.cluster.queries.query import (
+    DryRunClient,
+    Query,
+    or_unknown,
+    run_query,
+)
+from rke2_acceptance.cluster.transport.kube.bastion_kubeconfig import KUBECONFIG_INVENTORY_KEY
+from rke2_acceptance.common.messages.text import (
+    sanitize,
+)
+from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
+from rke2_acceptance.operations.disruption import access, control_plane, settings, startup, volumes
+from rke2_acceptance.operations.disruption.acceptances import find_acceptance, offer_acceptance
+from rke2_acceptance.operations.disruption.model import Disruption, Question
+from rke2_acceptance.operations.disruption.policy import (
+    ACCEPTABLE,
+    MUST_BE_ANSWERED,
+    Policy,
+    Response,
+    applies,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.queries.requests import (
+        Client,
+    )
+
+_MAX_NOTE_LENGTH: Final = 600
+
+
+def _check_killall(ctx: Context, disruption: Disruption) -> Query[Findings]:
+    """Return a finding for each node whose `rke2-killall.sh` could delete RKE2's data."""
+    read_mounts = ctx.query(Killall).endangered_mounts.subquery
+    mounts = yield {node.name: read_mounts(node) for node in disruption.nodes}
+    return tuple(
+        finding for name in mounts for finding in check_killall_is_safe(name, mounts[name])
+    )
+
+
+_CHECKS: Final[dict[Question, Callable[[Context, Disruption], Query[Findings]]]] = {
+    Question.WAY_IN: access.check_way_in,
+    Question.KILLALL: _check_killall,
+    Question.QUORUM: control_plane.check_quorum_without_node,
+    Question.OUTAGE: control_plane.check_no_outage,
+    Question.API: control_plane.check_other_api_server,
+    Question.VIP: control_plane.check_other_vip_holder,
+    Question.CONFIGURATION: settings.check_configuration,
+    Question.PREREQUISITES: startup.check_prerequisites,
+    Question.REJOIN: startup.check_rejoin,
+    Question.SAME_VERSION: startup.check_same_version,
+    Question.VOLUMES: volumes.check_longhorn_volumes,
+    Question.PORTS: access.check_ports,
+}
+
+
+def measure(
+    ctx: Context, disruption: Disruption, question: Question, policy: Policy
+) -> Query[Findings]:
+    """Answer one question about a disruption, and return the obstacles at the policy's level."""
+    if policy[question] is Response.NOT_APPLICABLE:
+        return ()
+    findings = yield from _CHECKS[question](ctx, disruption)
+    if policy[question] is Response.REFUSED:
+        return findings
+    return tuple(
+        finding.copy_with(level=Level.WARN) if finding.level is Level.FAIL else finding
+        for finding in map(Finding, findings)
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Assessment:
+    """The answers to all questions about a disruption.
+
+    Attributes:
+        refusals: The findings that forbid it. They have the level UNKNOWN if a question that must
+            be answered could not be measured.
+        notes: The warnings, the accepted obstacles, and what could not be checked.
+    """
+
+    refusals: dict[Question, Findings] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+
+
+def assess(
+    cluster: Cluster,
+    client: Client,
+    disruption: Disruption,
+    policy: Policy,
+    accepted: Mapping[str, str] | None = None,
+) -> Assessment:
+    """Ask every question that applies once, without cached results. A roll asks one in each gate.
+
+    Args:
+        cluster: The inventory.
+        client: Sends the requests.
+        disruption: The nodes, and how they will go down.
+        policy: The questions to ask, and the response to each obstacle.
+        accepted: The reasons that `--accept` gives, or None if nothing can be accepted.
+    """
+    if not isinstance(client, DryRunClient):
+        client = PathLookupClient(cluster, RefreshingClient(client))
+    # The first drills of a new cluster run before its kubeconfig has been copied.
+    disruption = replace(
+        disruption, has_kubeconfig=KUBECONFIG_INVENTORY_KEY not in cluster.operations
+    )
+    assessment = Assessment()
+    for question, response in policy.items():
+        if response is Response.NOT_APPLICABLE or not applies(question, disruption, cluster):
+            continue
+        ctx = Context(cluster, client, question, datetime.now(UTC), {})
+        result = run_query(client, or_unknown(measure(ctx, disruption, question, policy)))
+        needs_answer = response is Response.REFUSED and question in MUST_BE_ANSWERED
+        is_acceptable = accepted is not None and question in ACCEPTABLE
+        refusals = []
+        for finding in list_findings(result):
+            reason = find_acceptance(accepted or {}, [question], finding.where.split(", "))
+            if finding.level is Level.UNKNOWN and not needs_answer:
+                assessment.notes.append(_format_note(f"not checked ({question})", finding))
+            elif finding.level is Level.WARN:
+                assessment.notes.append(_format_note(f"warning ({question})", finding))
+            elif is_acceptable and reason:
+                assessment.notes.append(_format_note(f"accepted ({question}: {reason})", finding))
+            else:
+                refusals.append(
+                    offer_acceptance(finding, question, "run") if is_acceptable else finding
+                )
+        if refusals:
+            assessment.refusals[question] = tuple(refusals)
+    return assessment
+
+
+def _format_note(label: str, finding: Finding) -> str:
+    """Return a finding as one line, without its advice."""
+    return sanitize(f"{label}: {finding.copy_with(hint='')}", _MAX_NOTE_LENGTH)

@@ -42,6 +42,7 @@ OBSERVERS: Final = {
     "journals": "components.nodes.journal:Journals",
     "network": "components.nodes.network:Network",
     "node_heartbeat": "components.nodes.readiness:NodeHeartbeat",
+    "server_ports": "components.nodes.server_ports:ServerPorts",
     "rke2": "components.nodes.rke2:Rke2",
     "components": "components.pods.system_components:Components",
     "daemonsets": "cluster.queries.kube.workloads:DaemonSets",

@@ -19,6 +19,7 @@ from rke2_acceptance.cluster.queries.requests import (
     NoResponse,
 )
 from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
+from rke2_acceptance.components.nodes.server_ports import ServerPorts
 from selftests.components.texts import (
     ABSENT,
     ADDRESSES,
@@ -165,6 +166,9 @@ class World:
         if not has_reply and request in self._list_address_lookups():
             return NoResponse(request, "this cluster has no settings", AT, 0.0)
         assert isinstance(request, HostCommand)
+        if not has_reply and request in ServerPorts.blocked_for_api.first_requests(self.cluster):
+            destinations = request.command.partition(";")[0].split()[3:]
+            return build_result(request, Reply("".join(f"{port} 0\n" for port in destinations)))
         queue = self.replies[request.host, request.command]
         reply = queue.pop(0) if len(queue) > 1 else queue[0]
         return build_result(request, reply)

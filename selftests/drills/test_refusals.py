@@ -19,13 +19,15 @@ from rke2_acceptance.components.vip.failover import VipFailover
 from rke2_acceptance.components.workers import reboot_drill
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
-from rke2_acceptance.drills import safety
 from rke2_acceptance.drills.dry_run import DryRunContext, DryRunMonitor
+from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.drills.step import Step, StepMode
+from rke2_acceptance.operations.disruption import access
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+from selftests.operations.rolls.test_gate_refusals import answer_with
 
 SERVER, AGENT = "role: server", "role: agent"
 ETCD_ONLY, API_ONLY = f"{SERVER}, api_server: false", f"{SERVER}, etcd: false"
@@ -139,12 +141,13 @@ def make_live_context(cluster):
 
 def test_the_node_on_which_the_suite_runs_is_not_rebooted(monkeypatch, tmp_path):
     (tmp_path / "boot_id").write_text("boot of n2\n")
-    monkeypatch.setattr(safety, "BOOT_ID_PATH", tmp_path / "boot_id")
-    monkeypatch.setattr(Machines, "boot_id", lambda _self, node: f"boot of {node.name}")
-    context = make_live_context(make_cluster(SERVER, AGENT, AGENT))
-    safety.require_safe_to_reboot(context, context.cluster.node("n3"))
+    monkeypatch.setattr(access, "BOOT_ID_PATH", tmp_path / "boot_id")
+    boot_id = SimpleNamespace(subquery=lambda node: answer_with(f"boot of {node.name}"))
+    monkeypatch.setattr(Machines, "boot_id", boot_id)
+    context = make_context(make_cluster(SERVER, AGENT, AGENT))
+    context.require_may_go_down([context.cluster.node("n3")], DisruptionKind.REBOOT)
     with pytest.raises(DrillRefusedError, match="the suite itself runs on n2"):
-        safety.require_safe_to_reboot(context, context.cluster.node("n2"))
+        context.require_may_go_down([context.cluster.node("n2")], DisruptionKind.REBOOT)
 
 
 def test_an_agent_that_only_borrows_the_settings_of_an_alias_may_be_rebooted():

@@ -18,6 +18,7 @@ from rke2_acceptance.components.nodes.readiness import (
     summarize_control_plane_taints,
     summarize_ready_states,
 )
+from rke2_acceptance.components.nodes.server_ports import ServerPorts, drop_unmeasured
 from rke2_acceptance.components.pods.placement import (
     check_no_workload_on_servers,
     list_finished_pods_on_servers,
@@ -40,11 +41,11 @@ from ..helpers import (
 from ..sentences import describe_registration, describe_voters
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from testinfra.host import Host
 
-    from rke2_acceptance.api import Cluster, Node, Wait
+    from rke2_acceptance.api import Cluster, Findings, Node, Wait
     from rke2_acceptance.cluster.queries.host.units import Units
     from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.cluster.queries.kube.pods import Pods
@@ -58,9 +59,18 @@ if TYPE_CHECKING:
     Record = Callable[[str, object], None]
 
 
+def require_open_ports(findings: Findings, record: Record, remarks: Sequence[str] = ()) -> None:
+    """Fail if a port is blocked. Add the connections that were not tested to the gate's remarks."""
+
+    def leave_unchecked(portion: str, reason: str) -> None:
+        record("remarks", [*remarks, f"{portion} were not checked: {reason}"])
+
+    require_no_findings(drop_unmeasured(findings, leave_unchecked))
+
+
 @gate("C.1")
 def test_etcd_has_one_living_voter_on_each_control_plane(
-    etcd: Etcd, cluster: Cluster, etcd_status: EtcdStatus, record: Record
+    etcd: Etcd, cluster: Cluster, etcd_status: EtcdStatus, server_ports: ServerPorts, record: Record
 ) -> None:
     """Runbook C: etcd member list → exactly 3 members, all started; quorum = 2 of 3.
 
@@ -72,15 +82,20 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
     record("voters", [view.node for view in membership.views])
     views = etcd_status.via_all_servers()
     mismatches = check_etcd_version_matches(views, cluster)
+    remarks = []
     if mismatches and (excuse := explain_etcd_versions(views, etcd_status)):
-        record("remarks", [f"etcd does not run the pinned version everywhere; {excuse}"])
+        remarks.append(f"etcd does not run the pinned version everywhere; {excuse}")
+        record("remarks", remarks)
     else:
         require_no_findings(mismatches)
+    require_open_ports(server_ports.blocked_for_etcd(), record, remarks)
     record("observed", describe_voters(cluster))
 
 
 @gate("C.2")
-def test_the_api_is_ready_through_the_vip(api: Api, cluster: Cluster, record: Record) -> None:
+def test_the_api_is_ready_through_the_vip(
+    api: Api, cluster: Cluster, server_ports: ServerPorts, record: Record
+) -> None:
     """Runbook C: `curl -k https://10.72.0.20:6443/readyz` → ok.
 
     STOP: /readyz fails.
@@ -88,6 +103,7 @@ def test_the_api_is_ready_through_the_vip(api: Api, cluster: Cluster, record: Re
     readyz = api.readyz_through_vip()
     record("/readyz", str(readyz))
     require_no_findings(check_api_ready(readyz, cluster))
+    require_open_ports(server_ports.blocked_for_api(), record)
     record("observed", f"At the API endpoint, /readyz answered with {readyz}.")
 
 

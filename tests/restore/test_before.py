@@ -228,7 +228,7 @@ def test_reused_ids(restore: RestoreContext) -> None:
 )
 def test_startup(restore: RestoreContext) -> None:
     """RKE2 can start with the settings and files on each node."""
-    restore.require_unless_accepted(startup.check_nodes_can_start)
+    restore.require_unless_accepted(startup.check_nodes_can_start, startup.check_server_ports)
     checked = count_and_name((state.name for state in startup.list_nodes_to_start(restore)), "node")
     restore.record_observed(f"The settings and the files that they name were checked on {checked}.")
 

@@ -62,7 +62,7 @@ def list_used_ports(
 
 
 @dataclass(frozen=True, slots=True)
-class _ServerPort:
+class ServerPort:
     """One port of one server."""
 
     server: Node
@@ -120,7 +120,7 @@ class ServerPorts(Observer):
             for source in sources
             if not source.unreachable_reason
         }
-        failures: dict[_ServerPort, dict[str, TcpResult]] = {}
+        failures: dict[ServerPort, dict[str, TcpResult]] = {}
         reasons = []
         for name, outcomes in results.items():
             if isinstance(outcomes, Unknown):
@@ -133,20 +133,20 @@ class ServerPorts(Observer):
                     failures.setdefault(port, {})[name] = outcome
         unknown = dict.fromkeys(split_into_findings(*reasons))
         return (
-            *(_describe_blocked(port, outcomes) for port, outcomes in failures.items()),
+            *(describe_blocked_port(port, outcomes) for port, outcomes in failures.items()),
             *(Finding(reason, level=Level.UNKNOWN) for reason in unknown),
         )
 
     def _probe_from(
         self, source: Node, only: Collection[int]
-    ) -> Query[dict[_ServerPort, TcpResult | Unknown | None]]:
+    ) -> Query[dict[ServerPort, TcpResult | Unknown | None]]:
         """Connect to the ports that the node uses, and return the retries of those that failed."""
         network = self.cluster.network
         ports = []
         for server in self.cluster.control_planes:
             if server != source and not server.unreachable_reason:
                 used = list_used_ports(source, server, network.api_port, network.supervisor_port)
-                ports += [_ServerPort(server, number, purpose) for number, purpose in used.items()]
+                ports += [ServerPort(server, number, purpose) for number, purpose in used.items()]
         if not ports:
             return {}
         destinations = [port.destination for port in ports]
@@ -162,7 +162,7 @@ class ServerPorts(Observer):
         }
         return dict(retries)
 
-    def _retry_if_listening(self, source: Node, port: _ServerPort) -> Query[TcpResult | None]:
+    def _retry_if_listening(self, source: Node, port: ServerPort) -> Query[TcpResult | None]:
         """Connect again, or return None if the port's program is down, which other checks find."""
         sockets = yield self.listeners.subquery(port.server)
         if not self.or_placeholder(lambda: port.is_among(sockets), True):
@@ -185,7 +185,7 @@ def parse_listeners(text: str) -> tuple[str, ...]:
     return tuple(line["socket"] for line in lines if line)
 
 
-def _describe_blocked(port: _ServerPort, outcomes: Mapping[str, TcpResult]) -> Finding:
+def describe_blocked_port(port: ServerPort, outcomes: Mapping[str, TcpResult]) -> Finding:
     """Return the finding about a listening port that these nodes cannot connect to."""
     name = port.server.name
     sources = format_first_names(outcomes, _MAX_NAMES)

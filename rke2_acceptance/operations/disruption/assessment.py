@@ -130,6 +130,9 @@ def assess(
             continue
         ctx = Context(cluster, client, question, datetime.now(UTC), {})
         result = run_query(client, or_unknown(measure(ctx, disruption, question, policy)))
+        if isinstance(client, DryRunClient) and question is Question.PREREQUISITES:
+            for node in disruption.nodes:
+                run_query(client, startup.plan_default_reads(ctx, node))
         needs_answer = response is Response.REFUSED and question in MUST_BE_ANSWERED
         is_acceptable = accepted is not None and question in ACCEPTABLE
         refusals = []

@@ -5,12 +5,15 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.queries.commands import RKE2
 from rke2_acceptance.cluster.queries.findings import (
     Findings,
     Fix,
     PermanentFinding,
 )
+from rke2_acceptance.cluster.queries.host.tcp import Ports
 from rke2_acceptance.cluster.queries.query import (
+    Observer,
     Query,
     or_unknown,
 )
@@ -18,13 +21,18 @@ from rke2_acceptance.cluster.queries.results import (
     excerpt,
 )
 from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH
+from rke2_acceptance.components.nodes.private_files import PrivateFiles
 from rke2_acceptance.components.nodes.start_rules.host_rules import check_host_can_restart
+from rke2_acceptance.components.nodes.start_rules.identity import IDENTITY_COMMANDS
+from rke2_acceptance.components.nodes.start_rules.named_files import read_kubelet_drop_ins
 from rke2_acceptance.components.nodes.start_rules.node_password import check_node_password
 from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
 from rke2_acceptance.components.nodes.start_rules.tokens import (
     check_node_token,
     read_cluster_tokens,
 )
+from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.operations.disruption.api_reads import read_api
 
 if TYPE_CHECKING:
@@ -100,3 +108,16 @@ def _check_binary(ctx: Context, node: Node, versions: Sequence[str]) -> Query[Fi
         hint=Fix(repair),
     )
     return (finding,)
+
+
+def plan_default_reads(ctx: Context, node: Node) -> Query[None]:
+    """Make the requests that follow from RKE2's default settings, which a plan cannot read."""
+    binary = f"{node.paths.prefix}/bin/rke2" if node.paths else RKE2
+    supervisor = f"{ctx.cluster.api_endpoint.host}/{ctx.cluster.network.supervisor_port}"
+    yield (
+        ctx.query(Ports).find_closed.subquery(node.name, [supervisor], ctx.limits.connect),
+        [ctx.query(Observer).command_on(node.name, command) for command in IDENTITY_COMMANDS],
+        ctx.query(Startup).missing_paths.subquery(node, [binary]),
+        ctx.query(PrivateFiles).read.subquery(node, [REGISTRIES_PATH]),
+        read_kubelet_drop_ins(ctx, node, {}),
+    )

@@ -121,7 +121,7 @@ _PARTS: Final[dict[str, list[Check]]] = {
         capacity.check_disruption_budgets,
     ],
     "H34": [components.check_kubelets],
-    "H35": [outage.explain_api_outage, components.check_api_servers],
+    "H35": [outage.explain_api_outage, components.check_api_servers, firewall.check_server_ports],
     "H36": [capacity.check_namespaces],
     "H37": [inventory.check_inventory],
     "H38": [
@@ -144,6 +144,7 @@ _NEEDED_ACCESS: Final[dict[Check, Access]] = {
     pods.check_kernel_oom_kills: Access.HOSTS,
     volumes.check_free_space: Access.PROXY,
     outage.explain_api_outage: Access.HOSTS,
+    firewall.check_server_ports: Access.HOSTS,
 }
 """The parts that need more access than their check. Other parts skip such steps themselves."""
 _API_ONLY_PARTS: Final[dict[str, list[Check]]] = {

@@ -5,10 +5,11 @@ The restore corrects a server's `server` and token itself, so `settings.py` chec
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.cluster.queries.query import or_unknown
@@ -16,6 +17,7 @@ from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.nodes.private_files import PrivateFiles
+from rke2_acceptance.components.nodes.server_ports import drop_unmeasured
 from rke2_acceptance.components.nodes.setting_keys import FORMS, Form, get_component_flags
 from rke2_acceptance.components.nodes.setting_values import describe_value
 from rke2_acceptance.components.nodes.start_rules.each_node import check_nodes
@@ -39,6 +41,10 @@ from rke2_acceptance.components.nodes.start_rules.tokens import (
 from rke2_acceptance.components.nodes.start_rules.versions import check_version_accepts_node
 from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
+from rke2_acceptance.drills.health import DisruptionKind
+from rke2_acceptance.operations.disruption.assessment import measure
+from rke2_acceptance.operations.disruption.model import Disruption, Question
+from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
 from rke2_acceptance.operations.disruption.settings import find_running_settings
 from rke2_acceptance.operations.restore.conditions import format_acceptance_hint
 from rke2_acceptance.operations.restore.observation import RestoreObserver
@@ -220,3 +226,15 @@ def _format_changed_flags(key: str, new: ConfigValues, old: ConfigValues) -> str
     different = get_component_flags(new, key).items() ^ get_component_flags(old, key).items()
     names = sorted({describe_value(name) for name, _ in different})
     return f" ({', '.join(names)})" if names else ""
+
+
+def check_server_ports(ctx: RestoreContext) -> Query[Findings]:
+    """Return a warning for each port that still listens, but that a node could not rejoin at."""
+    nodes = tuple(state.node for state in list_nodes_to_start(ctx))
+    # A server that is declared off must not be contacted.
+    present = Context(replace(ctx.cluster, nodes=nodes), ctx.client, ctx.check, ctx.now, ctx.facts)
+    disruption = Disruption(nodes, DisruptionKind.RESET, probes_all_agents=False)
+    findings = yield from measure(present, disruption, Question.PORTS, POLICIES[Caller.RESTORE])
+    return drop_unmeasured(
+        findings, lambda portion, reason: ctx.warn(f"{portion} were not checked: {reason}")
+    )

@@ -46,6 +46,7 @@ from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.drills.units import DrillUnits, TransientUnit, UndoUnits
+from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from selftests.components.restore_drill import (
     test_preflight,
@@ -55,6 +56,7 @@ from selftests.components.restore_drill import (
 )
 from selftests.components.texts import CPS
 from selftests.components.world import Reply, build_result, wetopi
+from selftests.drills.refusals.harness import ask_only
 
 CP01, CP02, CP03 = CPS
 BASTION = wetopi().admin_host
@@ -148,6 +150,10 @@ class _FakeQuery:
             self._servers.cache[key] = self._servers.answer(*key, default=self._default)
         return self._servers.cache[key]
 
+    def subquery(self, *arguments):
+        yield None
+        return self(*arguments)
+
     def refresh(self, *arguments):
         key = (self._name, *(getattr(argument, "name", argument) for argument in arguments))
         self._servers.cache.pop(key, None)
@@ -189,7 +195,7 @@ class FakeServers:
             show_progress=lambda _: None,
             record_deviation=lambda _: None,
             add_note=lambda _: None,
-            checks=DRILL_HEALTH_CHECKS,
+            checks=replace(DRILL_HEALTH_CHECKS, check_disruption=ask_only(Question.KILLALL)),
         )
         self.set_limits(**_NO_WAITS, vip_poll=0.001)
         self.snapshot = Snapshot(test_snapshot.NAME, PATH, "~/copy", *MARKERS.values(), "ca:1", ())

@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.requests import (
     TcpConnected,
     TcpProbe,
 )
+from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from selftests.components.joined import JoinedWorld, build_joined_world
 from selftests.components.texts import (
@@ -22,7 +23,7 @@ from selftests.components.texts import (
     unit,
 )
 from selftests.components.world import AT, Reply, World, build_result, healthy
-from selftests.drills.refusals.harness import BOOT_ID, Hosts
+from selftests.drills.refusals.harness import BOOT_ID, Hosts, ask_only
 
 _ROOT_MOUNT = "/dev/sda1 / ext4 rw 0 0\n"
 UNIT_FILES = "\0file \0[Service]\nExecStart=/usr/local/bin/rke2 server\n"
@@ -49,7 +50,11 @@ class ClusterHosts(Hosts):
             node["status"]["nodeInfo"] = {"bootID": BOOT_ID}
 
     def build_context(self):
-        return super().build_context(checks=DRILL_HEALTH_CHECKS)
+        return super().build_context(
+            checks=replace(
+                DRILL_HEALTH_CHECKS, check_disruption=ask_only(Question.WAY_IN, Question.KILLALL)
+            )
+        )
 
     def set_voters(self, *names):
         """Give the Node objects of these servers the condition of a voting etcd member."""

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from functools import cache
+from unittest.mock import patch
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.requests import HostCommand
@@ -23,6 +24,9 @@ from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.drills.run_drill import Drill, run_drill
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.undo import NoUndo
+from rke2_acceptance.operations.disruption import assessment
+from rke2_acceptance.operations.disruption.model import Question
+from rke2_acceptance.session.changes import health
 from selftests.components.texts import unit
 from selftests.components.world import Reply, World, build_result, wetopi
 from selftests.drills.test_drill_units import shown
@@ -39,8 +43,30 @@ FIRST_STEP_UNIT = "rke2-drill-me-X-1-1.service"
 NO_RESPONSE = Reply(silent="no response")
 FAILURE = Reply(stderr="it did not work", rc=1)
 
+
+def ask_only(*questions):
+    """Return the session's `check_disruption`, for hosts that can answer only these questions."""
+
+    def check(context, nodes, kind):
+        policies = {
+            caller: {question: policy[question] for question in questions}
+            for caller, policy in health.POLICIES.items()
+        }
+        # These hosts have RKE2's default paths, and no cache from which to discard a result.
+        with (
+            patch.object(health, "POLICIES", policies),
+            patch.object(assessment, "PathLookupClient", lambda *_: context.client),
+        ):
+            return health.DRILL_HEALTH_CHECKS.check_disruption(context, nodes, kind)
+
+    return check
+
+
 PASSING_CHECKS = HealthChecks(
-    check_health=lambda *_: (), check_no_restore_guard=lambda *_: (), check_killall=lambda *_: ()
+    check_health=lambda *_: (),
+    check_no_restore_guard=lambda *_: (),
+    check_killall=lambda *_: (),
+    check_disruption=ask_only(Question.WAY_IN),
 )
 
 WAITING = ("loaded", "active", "waiting")

@@ -13,9 +13,9 @@ from rke2_acceptance.cluster.inventory.drill_targets import (
     list_workload_nodes,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.drills import safety
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.step import Step, StepMode
+from rke2_acceptance.operations.disruption import access
 from selftests.drills.refusals.harness import (
     BOOT_ID,
     NO_RESPONSE,
@@ -129,7 +129,7 @@ def test_a_node_that_leads_to_others_is_not_rebooted(argv, mode):
 
 def test_the_machine_on_which_the_suite_runs_is_not_rebooted(hosts, monkeypatch, tmp_path):
     (tmp_path / "boot_id").write_text(f"{BOOT_ID}\n")
-    monkeypatch.setattr(safety, "BOOT_ID_PATH", tmp_path / "boot_id")
+    monkeypatch.setattr(access, "BOOT_ID_PATH", tmp_path / "boot_id")
     with pytest.raises(DrillRefusedError, match=f"the suite itself runs on {WORKER}"):
         run(build_drill(hosts, WORKER, *REBOOTS[0]))
     assert hosts.changes == []

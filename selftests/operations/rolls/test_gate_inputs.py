@@ -8,6 +8,7 @@ import pytest
 
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
+from rke2_acceptance.operations.disruption import control_plane
 from rke2_acceptance.operations.roll_checks import (
     etcd,
     next_node,
@@ -130,10 +131,10 @@ def test_a_server_with_only_one_role_goes_alone_and_before_the_agents(role):
     ],
 )
 def test_only_another_api_server_can_take_over(monkeypatch, check, name, cluster, expected):
-    monkeypatch.setattr(next_node, "or_unknown", lambda query: query)
-    monkeypatch.setattr(recovery, "check_api_ready", lambda context: context.node.name)
+    monkeypatch.setattr(control_plane, "or_unknown", lambda query: query)
+    monkeypatch.setattr(control_plane, "check_api_server_ready", lambda _, node: node.name)
     keepalived = SimpleNamespace(subquery=lambda node: node.name)
-    monkeypatch.setattr(next_node.Units, "keepalived", keepalived)
+    monkeypatch.setattr(control_plane.Units, "keepalived", keepalived)
     assert next(check(build_context(name, cluster=cluster))) == expected
 
 

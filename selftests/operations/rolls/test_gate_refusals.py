@@ -17,8 +17,10 @@ from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.etcd.status import MemberState
+from rke2_acceptance.operations.disruption import control_plane, volumes
 from rke2_acceptance.operations.roll_checks import etcd, next_node, outage, skips, waiting
 from rke2_acceptance.operations.roll_checks.context import RollContext
+from rke2_acceptance.operations.roll_checks.disruption import describe_disruption
 from selftests.operations.rolls.test_skips import CLUSTER, SERVERS, skip
 from selftests.procedures.rolls.test_rule_refusals import (
     A1,
@@ -145,7 +147,7 @@ def test_an_outage_of_the_api_must_be_accepted(name, servers, expected):
 def test_the_only_api_server_causes_an_outage_even_without_etcd():
     node = SimpleNamespace(runs_etcd=False)
     cluster = SimpleNamespace(etcd_nodes=SERVERS, api_servers=(node,))
-    assert next_node.explain_outage(cluster, node) == "it has the only API server"
+    assert control_plane.explain_outage(cluster, node) == "it has the only API server"
 
 
 def test_another_api_server_must_be_known_to_be_ready():
@@ -429,7 +431,7 @@ def test_a_degraded_volume_allows_only_the_repair_of_a_node_that_is_down(
     monkeypatch, robustness, resume, is_down, expected
 ):
     volume = SimpleNamespace(status=SimpleNamespace(robustness=robustness))
-    monkeypatch.setattr(next_node, "read_list", lambda *_: {"longhorn/data": volume})
+    monkeypatch.setattr(volumes, "read_list", lambda *_: {"longhorn/data": volume})
     check = next_node.check_longhorn_volumes(build_context(A1, failed(A1), resume=resume))
     response = HttpResponse(None, 200, b"", NOW, 0)
     assert_refusal(decide(check, response, is_down), expected)
@@ -438,7 +440,8 @@ def test_a_degraded_volume_allows_only_the_repair_of_a_node_that_is_down(
 @pytest.mark.parametrize(("ready", "is_down"), [("True", False), ("Unknown", True), (None, True)])
 def test_a_node_is_down_unless_it_is_registered_and_ready(ready, is_down):
     registered = ready and SimpleNamespace(ready_status=ready)
-    assert run_check(next_node._is_down(build_context()), registered) is is_down
+    context = build_context()
+    assert run_check(volumes._is_down(context, describe_disruption(context)), registered) is is_down
 
 
 @pytest.mark.parametrize(

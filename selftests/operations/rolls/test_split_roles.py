@@ -12,7 +12,9 @@ from unittest.mock import MagicMock
 import pytest
 
 from rke2_acceptance.cluster.queries.query import run_query
+from rke2_acceptance.operations.disruption import volumes
 from rke2_acceptance.operations.roll_checks import etcd, next_node, outage, recovery, skips
+from rke2_acceptance.operations.roll_checks.disruption import describe_disruption
 from rke2_acceptance.procedures.rolls.event_files import format_read_script
 from rke2_acceptance.procedures.rolls.store import RollStore
 from selftests.operations.rolls.test_gate_refusals import (
@@ -183,6 +185,7 @@ def test_an_event_is_complete_and_on_disk_before_and_after_it_is_published():
 
 @pytest.mark.parametrize("name", [S2, S3, A1])
 def test_the_step_s_own_node_is_asked_for_to_see_whether_it_is_down(monkeypatch, name):
-    nodes = record_query(monkeypatch, next_node.Nodes, "node_object", None)
-    assert run_query(MagicMock(), next_node._is_down(build_context(name, cluster=SPLIT)))
+    nodes = record_query(monkeypatch, volumes.Nodes, "node_object", None)
+    context = build_context(name, cluster=SPLIT)
+    assert run_query(MagicMock(), volumes._is_down(context, describe_disruption(context)))
     assert nodes == [(name,)]

@@ -776,6 +776,15 @@ H35.aggregated:
     them.
   effects: [harmless]
 
+H35.port-blocked:
+  policy: []
+  meaning: >-
+    A server listens on port 2379, 2380, 6443 or 9345, but a node that uses the port cannot open a
+    new connection to it. Established connections hide this until something restarts.
+  limit: It warns if two attempts in a row fail.
+  repair: Allow the port in every firewall between the nodes before you restart any of them.
+  effects: [harmless]
+
 H35.vip:
   policy: []
   meaning: kube-vip's address is on no server, or on several.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from ipaddress import ip_interface
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -45,6 +45,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.start_rules.shared_settings import ServerSettings
     from rke2_acceptance.components.nodes.startup import StartupSettings
 
+IDENTITY_COMMANDS: Final = ("uname -n", "cat /etc/hostname", "ip -j addr show", "ip -j -4 route")
+
 
 def check_identity(
     ctx: Context,
@@ -57,9 +59,8 @@ def check_identity(
 ) -> Generator[Any, Any, None]:
     """Yield a finding for each change after which the node would not be the same one."""
     yield from _check_settings(node, startup, running)
-    commands = ("uname -n", "cat /etc/hostname", "ip -j addr show", "ip -j -4 route")
     current_name, stored_name, interfaces, routes = yield [
-        ctx.query(Observer).command_on(node.name, command) for command in commands
+        ctx.query(Observer).command_on(node.name, command) for command in IDENTITY_COMMANDS
     ]
     if is_named_after_host(startup.values):
         yield from _check_host_name(

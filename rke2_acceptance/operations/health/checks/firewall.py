@@ -1,12 +1,14 @@
-"""H13: firewalld does not run on a node. It is the only host rule that a healthy run applies."""
+"""H13 and H35: firewalld does not run on a node, and no firewall blocks the servers' ports."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.known_causes import get_cause
+from rke2_acceptance.components.nodes.server_ports import ServerPorts, drop_unmeasured
 from rke2_acceptance.components.nodes.start_rules.network_rules import check_firewalld_unit
 
 if TYPE_CHECKING:
@@ -17,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def check_firewalld(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-    """Yield a warning if firewalld is active."""
+    """Yield a warning if firewalld is active. A healthy run applies no other host rule."""
     for finding in check_firewalld_unit(ctx.query(Units).in_utc(node, "firewalld.service")):
         yield Finding(
             finding,
@@ -27,3 +29,14 @@ def check_firewalld(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             urgency=Urgency.AT_RISK,
             fix=get_cause("firewalld").list_steps(),
         )
+
+
+def check_server_ports(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a warning for each port of a server to which a node cannot open a new connection."""
+
+    def leave_unchecked(portion: str, reason: str) -> None:
+        ctx.leave_out(portion, f"{NOT_CHECKED}{reason}")
+
+    sources = [node for node in ctx.cluster.nodes if ctx.includes(node.name)]
+    for finding in drop_unmeasured(ctx.query(ServerPorts).blocked(sources), leave_unchecked):
+        yield Finding(finding, code="H35.port-blocked", level=Level.WARN, urgency=Urgency.AT_RISK)

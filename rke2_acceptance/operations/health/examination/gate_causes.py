@@ -29,6 +29,7 @@ from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api, Readyz
 from rke2_acceptance.components.nodes.journal import parse_journal
 from rke2_acceptance.components.nodes.listeners import LOOPBACK
+from rke2_acceptance.components.nodes.server_ports import ServerPort, describe_blocked_port
 from rke2_acceptance.components.pods import system_components as pods
 from rke2_acceptance.components.vip.vip import Vip, VipStatus
 from rke2_acceptance.operations.health.examination.log_reader import format_log_command
@@ -136,6 +137,9 @@ def query_causes(
     yield [_add_keepalived_cause(causes, ctx, host) for host in hosts]
     if not (isinstance(endpoint, Readyz) and endpoint.ready):
         _add_endpoint_cause(causes, cluster, vip)
+        if not causes.find([Cause.ENDPOINT_DOWN]) and isinstance(vip, VipStatus):
+            holders = [host for host in hosts if host.node.name in vip.holders]
+            yield [or_unknown(_add_firewall_cause(causes, ctx, host)) for host in holders]
     if has_api_access and isinstance(registered, NodeList):
         yield or_unknown(_add_pod_causes(causes, ctx, registered))
     return causes
@@ -430,6 +434,18 @@ def _add_endpoint_cause(causes: Causes, cluster: Cluster, vip: VipStatus | Unkno
     blamed = [causes.find([Cause.API_DOWN.on(name)]) for name in holders or servers]
     if all(blamed) and blamed[0]:
         causes.by_name[Cause.ENDPOINT_DOWN] = blamed[0]
+
+
+def _add_firewall_cause(causes: Causes, ctx: Context, holder: _HostState) -> Query[None]:
+    """Add the fault of a VIP holder whose API is ready, but closed to the admin host."""
+    if not (isinstance(holder.readyz, Readyz) and holder.readyz.ready):
+        return
+    source = ctx.cluster.admin_host
+    port = ServerPort(holder.node, ctx.cluster.network.api_port, "the Kubernetes API")
+    find_closed = ctx.query(Ports).find_closed.subquery
+    if closed := (yield find_closed(source, [port.destination], ctx.limits.connect)):
+        finding = describe_blocked_port(port, {source: closed[port.destination]})
+        causes.add(finding.copy_with(code=Cause.ENDPOINT_DOWN), Cause.ENDPOINT_DOWN)
 
 
 def _describe_candidates(servers: Sequence[str], faults: Sequence[Finding | None]) -> str:

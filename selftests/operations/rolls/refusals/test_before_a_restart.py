@@ -16,14 +16,15 @@ from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.start_rules import node_password, settings_on_disk
+from rke2_acceptance.operations.disruption import settings
+from rke2_acceptance.operations.disruption.startup import _check_passwords
 from rke2_acceptance.operations.roll_checks import preflight, rancher, skips, target
-from rke2_acceptance.operations.roll_checks.startup import (
-    nodes,
-    prerequisites,
-    settings,
-    target_settings,
-    tokens,
+from rke2_acceptance.operations.roll_checks.disruption import (
+    check_prerequisites,
+    describe_disruption,
+    list_nodes_to_restart,
 )
+from rke2_acceptance.operations.roll_checks.startup import target_settings
 from rke2_acceptance.procedures.rolls.releases import EtcdVersion
 from selftests.operations.rolls.refusals.answers import (
     assert_check,
@@ -94,7 +95,7 @@ def test_passwords_are_left_unchecked_only_during_a_key_rotation(kind, is_open, 
     context = build_context(kind=kind, target=None)
     if not is_open:
         context.state.events.clear()
-    assert_check(tokens.check_node_passwords(context), [{S1: PROBLEM}], expected)
+    assert_check(_check_passwords(context, describe_disruption(context)), [{S1: PROBLEM}], expected)
 
 
 @pytest.mark.parametrize(
@@ -108,7 +109,9 @@ def test_passwords_are_left_unchecked_only_during_a_key_rotation(kind, is_open, 
 )
 def test_a_node_that_cannot_be_checked_is_accepted_only_by_its_name(result, entry, levels):
     context = replace(build_context(accepted={entry: "it is known"}), acceptable=True)
-    findings = run_check(nodes.check_nodes_to_restart(context, lambda _: iter(())), {S1: result})
+    findings = run_check(
+        describe_disruption(context).check_each_node(lambda _: iter(())), {S1: result}
+    )
     assert [finding.level for finding in findings] == levels
 
 
@@ -122,7 +125,7 @@ def test_a_node_that_cannot_be_checked_is_accepted_only_by_its_name(result, entr
 )
 def test_running_settings_that_cannot_be_read_are_inconclusive(registered, message):
     with pytest.raises(InconclusiveError, match=message):
-        nodes.get_running_settings(registered, SERVER)
+        settings.get_running_settings(registered, SERVER)
 
 
 def build_startup(values):
@@ -149,7 +152,8 @@ def check_settings(monkeypatch, *, broken=None, is_registered=True, resume=False
     startup = SimpleNamespace(subquery=build_query(build_startup({})))
     monkeypatch.setattr(settings.Startup, "settings", startup)
     node = SimpleNamespace(has_settings=is_registered, read_settings=dict)
-    steps = settings._check_node(build_context(resume=resume), {S1: node}, None, SERVER)
+    context = build_context(resume=resume)
+    steps = settings._check_node(context, describe_disruption(context), {S1: node}, None, SERVER)
     return run_query(MagicMock(), collect_findings(steps))
 
 
@@ -275,7 +279,7 @@ def test_an_upgrade_that_belongs_to_rancher_is_refused(
 
 
 def test_a_node_that_is_resumed_is_checked_although_it_is_reserved():
-    assert nodes.list_nodes_to_restart(build_context(S1, reserved(S1))) == [SERVER]
+    assert list_nodes_to_restart(build_context(S1, reserved(S1))) == [SERVER]
 
 
 @pytest.mark.parametrize(("name", "expected"), [(S2, "would be a downgrade"), (A1, "")])
@@ -312,10 +316,10 @@ def test_accepting_small_disks_does_not_accept_one_that_cannot_be_measured():
 
 def test_a_missing_prerequisite_of_the_host_stops_the_restart():
     for answer in ((PROBLEM, ()), ((), PROBLEM)):
-        check = prerequisites.check_prerequisites(build_context())
+        check = check_prerequisites(build_context())
         assert_check(check, [answer], "something is wrong")
 
 
 def test_the_hosts_can_be_checked_for_an_upgrade_that_has_no_target_yet():
-    check = prerequisites.check_prerequisites(build_context(target=None))
+    check = check_prerequisites(build_context(target=None))
     assert_check(check, [((), ())], "")

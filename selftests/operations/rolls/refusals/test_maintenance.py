@@ -1,10 +1,13 @@
 """A node passes its maintenance only if it was changed, and is replaced only when that is safe."""
 
 from types import SimpleNamespace
+from unittest.mock import MagicMock, patch
 
 import pytest
 
+from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.secrets.encryption import EncryptionStatus
 from rke2_acceptance.operations.roll_checks import (
     certificates,
@@ -19,7 +22,9 @@ from selftests.operations.rolls.refusals.answers import (
     RUNNING,
     STOPPED,
     assert_check,
+    assert_failure,
     build_not_found,
+    build_query,
     build_response,
 )
 from selftests.operations.rolls.test_gate_refusals import (
@@ -84,7 +89,10 @@ def test_a_change_cannot_be_proved_without_the_saved_state():
 
 @pytest.mark.parametrize(("binary", "expected"), [(OLD, ""), (TARGET, "the rke2 binary on disk")])
 def test_a_restart_must_not_activate_another_binary(binary, expected):
-    assert_check(changes.check_installed_version(build_maintenance("restart")), [binary], expected)
+    query = SimpleNamespace(subquery=build_query(binary))
+    with patch.object(Installation, "binary_version", query):
+        check = changes.check_installed_version(build_maintenance("restart"))
+        assert_failure(run_query(MagicMock(), check), expected)
 
 
 @pytest.mark.parametrize(

@@ -58,6 +58,7 @@ from rke2_acceptance.components.control_plane.outage_coverage import (
 from rke2_acceptance.components.control_plane.outage_leases import check_leases_renewed
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
+    check_etcd_voter_on_every_server,
 )
 from rke2_acceptance.components.etcd.status import (
     EtcdStatus,
@@ -333,7 +334,7 @@ class ControlPlaneOutage(Drill):
         self._held_vip = False
 
     def prepare(self) -> Node:
-        """Choose and return the node to stop, after checking its ports and mounted volumes."""
+        """Choose and return the node to stop, after checking etcd, ports and volumes."""
         cluster = self.context.cluster
         requested = [node for node in cluster.control_planes if node.name == self.target_name]
         refuse_if(find_server_stop_refusal(cluster))
@@ -341,6 +342,7 @@ class ControlPlaneOutage(Drill):
         if not cluster.has(Part.RUNBOOK_SITE):
             self._refuse_if_volumes_are_mounted()
         self.context.require(
+            lambda: check_etcd_voter_on_every_server(self.etcd.membership(), cluster),
             lambda: check_server_ports_open(self.ports.for_node(self.target)),
             lambda: check_killall_unmounts_no_volume(self.target, cluster, self.context.client),
             failure_message="the drill was not started",

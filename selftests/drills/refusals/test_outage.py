@@ -87,8 +87,9 @@ def test_a_named_etcd_member_is_not_stopped_if_the_quorum_needs_it():
     hosts.intercept("member list", Reply(listing(map(member, CPS[:2]))))
     hosts.intercept("endpoint health", Reply(health(CPS[:2])))
     assert ControlPlaneOutage(hosts.build_context(), CP03).prepare().name == CP03
-    with pytest.raises(CheckFailedError, match="needs 2 for quorum"):
-        ControlPlaneOutage(hosts.build_context(), CP02).prepare()
+    with pytest.raises(DrillRefusedError, match="would lose its quorum"):
+        run(ControlPlaneOutage(hosts.build_context(), CP02))
+    assert hosts.changes == []
 
 
 def test_on_other_clusters_a_mounted_volume_blocks_the_drill_instead_of_failing_it():

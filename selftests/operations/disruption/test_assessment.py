@@ -1,0 +1,110 @@
+"""What a drill does about acceptances, and about questions that cannot be answered."""
+
+from dataclasses import replace
+
+import pytest
+
+from rke2_acceptance.cluster.queries.findings import Level
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.components.nodes.server_ports import ServerPort, ServerPorts
+from rke2_acceptance.operations.disruption.model import Question
+from rke2_acceptance.operations.health.checks.firewall import check_server_ports
+from rke2_acceptance.operations.health.context import HealthContext
+from selftests.operations.disruption import ways
+from selftests.operations.disruption.test_every_way import OBSTACLES, inject
+from selftests.operations.restore.harness import AGENT, FIRST, SECOND, THIRD
+
+
+def change_results(monkeypatch, text, change):
+    """Pass the result of each command that contains the text through a function."""
+    send = ways.Client.send_uncached
+
+    def send_and_change(client, request):
+        result = send(client, request)
+        return change(result) if text in getattr(request, "command", "") else result
+
+    monkeypatch.setattr(ways.Client, "send_uncached", send_and_change)
+
+
+def find_blocked(lab):
+    return ServerPorts(lab.cluster, ways.Client(lab)).blocked(lab.cluster.nodes)
+
+
+def test_an_acceptance_covers_only_the_obstacle_and_the_node_that_it_names(lab):
+    OBSTACLES[Question.REJOIN][0](lab)
+    (refusal,) = ways.try_outage(lab, {f"next.rejoin={THIRD}": "no", "next.volumes": "no"}).refusals
+    assert f"for this run, add --accept='next.rejoin={SECOND}: REASON'" in refusal
+    outcome = ways.try_outage(lab, {f"next.rejoin={SECOND}": "ticket 7"})
+    assert not outcome.refusals
+    assert "accepted (next.rejoin: ticket 7)" in outcome.warnings[0]
+
+
+def test_another_version_cannot_be_accepted(lab):
+    OBSTACLES[Question.SAME_VERSION][0](lab)
+    (refusal,) = ways.try_outage(lab, {"next.same-version": "ticket 7"}).refusals
+    assert "--accept" not in refusal
+
+
+@pytest.mark.parametrize("command", ["/dev/tcp", "--version", "longhorn"])
+def test_a_question_without_an_answer_is_reported_and_refuses_nothing(lab, monkeypatch, command):
+    change_results(monkeypatch, command, lambda result: replace(result, rc=127, stdout=b""))
+    outcome = ways.try_outage(lab)
+    assert not outcome.refusals
+    assert "not checked (" in outcome.warnings[-1]
+
+
+def test_a_node_password_is_verified_without_a_kubeconfig_and_stays_secret(lab, monkeypatch):
+    requests = []
+
+    def record(result):
+        requests.append(result.request)
+        return result
+
+    change_results(monkeypatch, "", record)
+    lab.on(SECOND, "echo other >/etc/rancher/node/password")
+    assert "is not the one that it has registered" in ways.try_outage(lab).refusals[0]
+    assert not any(isinstance(request, KubeGet) for request in requests)
+    assert [request.secret for request in requests if "/secrets/" in request.command] == [True]
+
+
+def test_a_port_is_tested_only_from_the_nodes_that_use_it(lab):
+    inject(f"port-closed: {{node: {THIRD}, port: 2380}}", lab)
+    (finding,) = find_blocked(lab)
+    assert (finding.where, finding.level) == (THIRD, Level.FAIL)
+    assert FIRST in finding
+    assert AGENT not in finding
+    assert ways.try_reboot(lab) == ways.Outcome()
+
+
+def test_health_warns_about_a_blocked_port(lab):
+    inject(f"port-closed: {{node: {THIRD}, port: 6443}}", lab)
+    context = HealthContext.without_history(lab.cluster, ways.Client(lab), "H35")
+    (finding,) = check_server_ports(context)
+    assert (finding.id, finding.level) == (f"H35.port-blocked {THIRD}", Level.WARN)
+    assert AGENT in finding
+
+
+def test_a_port_on_which_nothing_listens_is_not_blocked(lab):
+    inject(f"api-refused: {THIRD}", lab)
+    assert find_blocked(lab) == ()
+
+
+def test_the_ports_of_an_unreachable_server_are_not_measured(lab):
+    lab.disconnect(THIRD)
+    assert {finding.level for finding in find_blocked(lab)} == {Level.UNKNOWN}
+
+
+def test_one_failed_connection_is_retried(lab, monkeypatch):
+    def time_out(result):
+        assert b" 0\n" in result.stdout
+        return replace(result, stdout=result.stdout.replace(b" 0\n", b" 124\n"))
+
+    change_results(monkeypatch, '/dev/tcp/$a"', time_out)
+    assert find_blocked(lab) == ()
+
+
+def test_a_socket_on_another_address_does_not_serve_the_port(lab):
+    server = lab.cluster.node(FIRST)
+    port = ServerPort(server, 2379, "etcd's clients")
+    assert not port.is_among(["127.0.0.1:2379", "192.0.2.9:2379", "[::]:2379", "*:2380"])
+    assert all(port.is_among([f"{host}:2379"]) for host in ("*", server.address))

@@ -1,0 +1,154 @@
+"""Crosses every way to take a node down with every obstacle."""
+
+import re
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from rke2_acceptance.cluster.inventory.access import Login
+from rke2_acceptance.lab.components.rolls.installer import install_rke2
+from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.operations.disruption.model import Question
+from rke2_acceptance.operations.disruption.policy import ACCEPTABLE, POLICIES, Caller, Response
+from rke2_acceptance.procedures.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import ROLL, load_procedure
+from selftests.operations.disruption import ways
+from selftests.operations.restore.harness import AGENT, FIRST, SECOND, THIRD
+from selftests.operations.restore.test_startup import add_settings
+from selftests.project.tree import modules
+
+TARGETS = (SECOND, AGENT)
+RESPONSES = {"R": Response.REFUSED, "w": Response.WARNS, "-": Response.NOT_APPLICABLE}
+
+
+def inject(faults, lab):
+    path = lab.directory / "scenario.yaml"
+    path.write_text(f"name: an obstacle\nfaults: [{faults}]\n")
+    lab.call(load_scenario(path).apply, lab.world)
+    lab.pass_time()
+
+
+def configure(text, lab):
+    for name in TARGETS:
+        add_settings(lab, name, text)
+
+
+def use_as_jump_hosts(lab):
+    lab.cluster = replace(lab.cluster, jump_hosts=tuple(Login(alias=name) for name in TARGETS))
+
+
+def leave_two_members(lab):
+    nodes = tuple(node for node in lab.cluster.nodes if node.name != THIRD)
+    lab.cluster = replace(lab.cluster, nodes=nodes)
+
+
+def install_next_release(lab):
+    for name in TARGETS:
+        install_rke2(lab.world, lab.world.hosts[name], "v1.37.0+rke2r1")
+
+
+OBSTACLES = {
+    Question.WAY_IN: (use_as_jump_hosts, "reaches other nodes through"),
+    Question.KILLALL: (partial(inject, "old-killall, database-mounted"), "delete RKE2's data"),
+    Question.QUORUM: (partial(inject, f"etcd-member-down: {THIRD}"), "would lose quorum"),
+    Question.OUTAGE: (leave_two_members, "needs both for quorum|1 of 2 left"),
+    Question.API: (
+        partial(inject, f"api-not-ready: {FIRST}, api-not-ready: {THIRD}"),
+        "its API server is not ready",
+    ),
+    Question.VIP: (
+        partial(inject, f"keepalived-stopped: {FIRST}, keepalived-stopped: {THIRD}"),
+        "can take over the VIP",
+    ),
+    Question.CONFIGURATION: (partial(configure, "node-name: other"), "register as another node"),
+    Question.PREREQUISITES: (partial(configure, "resolv-conf: /etc/missing"), "/etc/missing"),
+    Question.REJOIN: (partial(configure, "token: no-longer-valid"), "token is not the cluster's"),
+    Question.SAME_VERSION: (install_next_release, "v1.37.0"),
+    Question.VOLUMES: (partial(inject, "longhorn-degraded"), "is degraded"),
+    Question.PORTS: (
+        partial(inject, f"port-closed: {{node: {FIRST}, port: 9345}}"),
+        "listens on TCP 9345",
+    ),
+}
+"""How each obstacle is caused, and a pattern for the message that names it."""
+
+# The letters are in the order of OBSTACLES, in groups: the way in and killall; the remaining
+# servers; the node's return; volumes and ports.
+WAYS = {
+    "ControlPlaneOutage": ("-R RRRR RRRR RR", Caller.DRILL, ways.try_outage),
+    "WorkerDrain": ("-- ---- ---- R-", Caller.DRILL, ways.try_drain),
+    "WorkerReboot": ("R- ---- RRRR RR", Caller.DRILL, ways.try_reboot),
+    "RestoreDrill": ("-R ---- RRRR RR", Caller.RESTORE_DRILL, ways.try_restore_drill),
+    "restore": ("-R ---- RRRR -w", Caller.RESTORE, ways.try_restore),
+}
+for command, with_engine, plain in [
+    (ways.STOP, "-- RRRR RRRR RR", "-- Rwww wwww ww"),
+    (ways.KILLALL, "-R RRRR RRRR RR", "-R Rwww wwww ww"),
+    (ways.REBOOT, "R- RRRR RRRR RR", "w- Rwww wwww ww"),
+    (ways.DRAIN, "-- ---- ---- R-", "-- ---- ---- w-"),
+]:
+    WAYS[f"CommandDrill {command}"] = (
+        with_engine,
+        Caller.DRILL,
+        partial(ways.try_command_drill, command),
+    )
+    WAYS[f"plain {command}"] = (plain, Caller.PLAIN_DRILL, partial(ways.try_plain_drill, command))
+for kind in RollKind:
+    # An upgrade changes the version, and a replaced host has the gates `next.join-*` instead.
+    exceptions = {RollKind.UPGRADE: "-- RRRR RRR- Rw", RollKind.REPLACE: "-- RRRR ---R R-"}
+    WAYS[kind] = (
+        exceptions.get(kind, "-- RRRR RRRR Rw"),
+        Caller.ROLL,
+        partial(ways.try_roll, kind),
+    )
+
+
+def read_row(name):
+    letters = WAYS[name][0].replace(" ", "")
+    return dict(zip(OBSTACLES, map(RESPONSES.get, letters), strict=True))
+
+
+def observe_response(name, lab, pattern):
+    outcome = WAYS[name][2](lab)
+    if re.search(pattern, "\n".join(outcome.refusals)):
+        return Response.REFUSED
+    if re.search(pattern, "\n".join(outcome.warnings)):
+        return Response.WARNS
+    return Response.NOT_APPLICABLE
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("question", Question)
+def test_each_way_responds_to_the_obstacle_as_the_table_says(lab, question):
+    cause_obstacle, pattern = OBSTACLES[question]
+    cause_obstacle(lab)
+    observed = {name: observe_response(name, lab, pattern) for name in WAYS}
+    assert observed == {name: read_row(name)[question] for name in WAYS}
+
+
+@pytest.mark.thorough
+def test_no_way_objects_to_a_healthy_cluster(lab):
+    for name, (_, _, attempt) in WAYS.items():
+        assert attempt(lab) == ways.Outcome(), name
+
+
+@pytest.mark.parametrize("caller", Caller)
+def test_the_rows_of_each_caller_add_up_to_its_policy(caller):
+    rows = [read_row(name) for name in WAYS if WAYS[name][1] is caller]
+    for question in Question:
+        strictest = min((row[question] for row in rows), key=list(Response).index)
+        assert strictest is POLICIES[caller][question], question
+
+
+def test_every_built_in_drill_has_a_row():
+    pattern = re.compile(r"(?m)^class (\w+)\(\w*Drill\):")
+    drills = {name for path in modules().values() for name in pattern.findall(path.read_text())}
+    # One is abstract, and the other stops only keepalived.
+    assert drills - {name.split()[0] for name in WAYS} == {"WorkerDrill", "VipFailover"}
+
+
+def test_a_drill_can_accept_what_a_roll_can():
+    load_procedure()
+    acceptable = {declared.gate.id for declared in ROLL.list_gates() if declared.acceptable}
+    assert acceptable & set(Question) == set(ACCEPTABLE)

@@ -1,0 +1,141 @@
+"""Takes each way of disrupting a node up to its first change, on a lab in this process."""
+
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from unittest.mock import MagicMock, patch
+
+from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
+from rke2_acceptance.components.restore_drill.preflight import require_restore_preconditions
+from rke2_acceptance.components.workers.drain_drill import WorkerDrain
+from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
+from rke2_acceptance.drills.command_drill import CommandDrill
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.run_drill import run_drill
+from rke2_acceptance.drills.safety import find_disruption_kinds
+from rke2_acceptance.operations.disruption.assessment import assess
+from rke2_acceptance.operations.disruption.model import Disruption, Question
+from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
+from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+from selftests.drills.refusals.harness import Hosts
+from selftests.operations.restore.harness import AGENT, SECOND, LabClient
+from selftests.operations.rolls.harness import RollLab
+
+STOP = "systemctl stop rke2-server"
+KILLALL = "rke2-killall.sh"
+REBOOT = "systemctl reboot"
+DRAIN = f"kubectl drain {AGENT}"
+
+
+@dataclass
+class Outcome:
+    """The messages that refused a disruption, and those that only warned about it."""
+
+    refusals: list = field(default_factory=list)
+    warnings: list = field(default_factory=list)
+
+
+class Client(LabClient):
+    """Adds what drills and rolls need from their client."""
+
+    @property
+    def cluster(self):
+        return self._lab.cluster
+
+    def clear_cache(self):
+        self._cache.clear()
+
+
+class _AllowedError(Exception):
+    """The drill is about to arm its undo, which is its first change."""
+
+
+def build_context(lab, outcome, accepted=None):
+    client = Client(lab)
+    context = replace(
+        Hosts(lab.cluster).build_context(checks=DRILL_HEALTH_CHECKS),
+        client=client,
+        clear_cache=client.clear_cache,
+        add_note=outcome.warnings.append,
+        accepted=accepted,
+    )
+    context.require_safe_killall = MagicMock(side_effect=_AllowedError)
+    return context
+
+
+def try_drill(lab, build_drill, target, accepted=None):
+    """Run a drill without its own preconditions, which would hide some of the obstacles."""
+    outcome = Outcome()
+    drill = build_drill(build_context(lab, outcome, accepted))
+    node = lab.cluster.node(target)
+    drill.check_health = tuple
+    drill.prepare = lambda: node
+    drill.list_candidates = lambda: [node]
+    drill.undo = partial(drill.undo_by_starting, "rke2-server", node, 60)
+    if isinstance(drill, ControlPlaneOutage):
+        drill.target = node
+    try:
+        with suppress(_AllowedError):
+            run_drill(drill, MagicMock())
+    except DrillRefusedError as refusal:
+        outcome.refusals.append(str(refusal))
+    return outcome
+
+
+def try_outage(lab, accepted=None):
+    return try_drill(lab, ControlPlaneOutage, SECOND, accepted)
+
+
+def try_drain(lab):
+    return try_drill(lab, partial(WorkerDrain, record=MagicMock()), AGENT)
+
+
+def try_reboot(lab):
+    return try_drill(lab, partial(WorkerReboot, record=MagicMock()), AGENT)
+
+
+def try_command_drill(command, lab):
+    commands = {"fault_command": command, "undo_command": "true", "probe": "true"}
+    return try_drill(lab, partial(CommandDrill, node=lab.cluster.node(SECOND), **commands), SECOND)
+
+
+def try_restore_drill(lab):
+    outcome = Outcome()
+    context = build_context(lab, outcome)
+    context.require = MagicMock()
+    try:
+        require_restore_preconditions(context, MagicMock())
+    except DrillRefusedError as refusal:
+        outcome.refusals.append(str(refusal))
+    return outcome
+
+
+def try_plain_drill(command, lab):
+    (kind,) = find_disruption_kinds(command)
+    disruption = Disruption([lab.cluster.node(SECOND)], kind)
+    result = assess(lab.cluster, Client(lab), disruption, POLICIES[Caller.PLAIN_DRILL])
+    return Outcome(list(map(" ".join, result.refusals.values())), result.notes)
+
+
+def try_roll(kind, lab):
+    """Run each gate of `next` by itself, so that one failure blocks no other gate."""
+    outcome = Outcome()
+    rolls = RollLab(None, None, Client(lab))
+    rolls.create_roll(kind)
+    rolls.record(EventType.OPENED, facts={"versions": {SECOND: lab.cluster.versions["rke2"]}})
+    rolls.baseline = {"claims": {}}
+    with patch.object(Context, "warn", outcome.warnings.append):
+        for question in Question:
+            limits = {"roll_recovery": 0.0, "roll_settle": 0.0}
+            result = rolls.run_step("next", SECOND, gates=[question], limits=limits)
+            outcome.refusals += result.failures.values()
+    return outcome
+
+
+def try_restore(lab):
+    outcome = Outcome()
+    with patch.object(Context, "warn", outcome.warnings.append):
+        outcome.refusals += lab.before().failures.values()
+    return outcome

@@ -85,6 +85,7 @@ docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and 
 	@.ci/step 'docs/gates.md' $(python) -m docs.scripts.gate_list
 	@.ci/step 'docs/development/api.md' $(python) -m docs.scripts.api_reference
 	@.ci/step 'docs/limits.md' $(python) -m docs.scripts.limit_list
+	@.ci/step 'docs/obstacles.md' $(python) -m docs.scripts.obstacle_list
 	@.ci/step 'docs/findings.md' $(python) -m docs.scripts.finding_list
 	@.ci/step 'docs/alerts.md' $(python) -m docs.scripts.alert_list
 	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.cluster.inventory.schema.json_schema

@@ -31,6 +31,7 @@ from rke2_acceptance.records.applylog.declarations import (
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import API_ONLY_FIELD, LineKind
 from rke2_acceptance.session import target
+from rke2_acceptance.session.arguments.acceptances import read_drill_acceptances
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.changes.drills import DrillManager, parse_window_seconds
 from rke2_acceptance.session.leftovers import other_runs
@@ -98,7 +99,13 @@ def start_run(
         else cluster.limits.authorization_window
     )
     run.drills = DrillManager(
-        run, signals, authorized_by=option.authorize, scope=scope, window=window, plan=plan
+        run,
+        signals,
+        authorized_by=option.authorize,
+        scope=scope,
+        window=window,
+        plan=plan,
+        accepted=read_drill_acceptances(config),
     )
     return run
 

@@ -6,13 +6,20 @@ import tomllib
 import pytest
 import yaml
 
-from docs.scripts import alert_list, api_reference, finding_list, gate_list, limit_list
+from docs.scripts import (
+    alert_list,
+    api_reference,
+    finding_list,
+    gate_list,
+    limit_list,
+    obstacle_list,
+)
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 from rke2_acceptance.common.findings.catalog import load_catalog
 from rke2_acceptance.operations.preflight.catalog import load_preflight_catalog
 from selftests.project.tree import ROOT, read_inventory_page
 
-GENERATORS = [alert_list, api_reference, finding_list, gate_list, limit_list]
+GENERATORS = [alert_list, api_reference, finding_list, gate_list, limit_list, obstacle_list]
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 PAGES = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in FILES}
 EXAMPLE = (ROOT / "inventories" / "wetopi.yaml").read_text("utf-8")

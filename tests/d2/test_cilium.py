@@ -5,11 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
+from rke2_acceptance.cluster.queries.findings import Level, combine_findings, get_level
 from rke2_acceptance.cluster.queries.polling import cilium_start_policy
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium import connectivity
 from rke2_acceptance.components.cilium import hubble as hubble_checks
 from rke2_acceptance.components.cilium.connectivity import run_connectivity_test
+from rke2_acceptance.components.cilium.lan import CiliumLan, check_tunnel_in_use
 from rke2_acceptance.components.cilium.status import (
     check_agent_on_every_node,
     check_cilium_status,
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
 def test_cilium_status_is_good_on_every_node(
     *,
     cilium_status: CiliumStatus,
+    cilium_lan: CiliumLan,
     nodes: Nodes,
     cluster: Cluster,
     wait: Wait,
@@ -67,6 +70,19 @@ def test_cilium_status_is_good_on_every_node(
         check_rollout_completes_in_time(
             rollouts.cilium.polling(), cluster, wait, cilium_start_policy(cluster.limits)
         )
+    )
+    # E.5 tested the tunnel before the workers joined.
+    poll_tunnel = cilium_lan.tunnel.polling()
+
+    def check_tunnel() -> Findings:
+        findings = check_tunnel_in_use(poll_tunnel(), cluster)
+        if warnings := [finding for finding in findings if get_level(finding) is Level.WARN]:
+            record("remarks", warnings)
+        return combine_findings(findings, ())
+
+    policy = cilium_start_policy(cluster.limits)
+    require_no_findings(
+        check_eventually(check_tunnel, wait, policy, "the tunnel reaches each node")
     )
 
 

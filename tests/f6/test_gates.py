@@ -9,6 +9,7 @@ from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voter_on_every_server,
     merge_alarm_findings,
 )
+from rke2_acceptance.components.nodes.server_ports import ServerPorts, require_open_ports
 from rke2_acceptance.components.restore_drill.journal import check_journal_becomes_clean
 from rke2_acceptance.components.restore_drill.snapshot import verify_quorum
 
@@ -40,13 +41,15 @@ def test_quorum_is_recorded_today(etcd: Etcd, cluster: Cluster, record: Record) 
 
 @gate("P1")
 def test_quorum_and_api_are_evidenced_just_now(
-    etcd: Etcd, api: Api, memory: RestoreState, record: Record
+    etcd: Etcd, api: Api, server_ports: ServerPorts, memory: RestoreState, record: Record
 ) -> None:
     """Runbook P1: F6-1 with today's date, plus readyz → ok, immediately before any stop.
 
     STOP: any P1-P4 item not PASS → do NOT run F6-2/F6-3.
     """
     verify_quorum(etcd, api, memory)
+    # After the reset, every peer rejoins over new connections.
+    require_open_ports(server_ports.blocked.refresh(etcd.cluster.control_planes), record)
     record("observed", [describe_voters(etcd.cluster), "Through the VIP, /readyz answered `ok`."])
 
 

@@ -18,7 +18,10 @@ from rke2_acceptance.components.nodes.readiness import (
     summarize_control_plane_taints,
     summarize_ready_states,
 )
-from rke2_acceptance.components.nodes.server_ports import ServerPorts, drop_unmeasured
+from rke2_acceptance.components.nodes.server_ports import (
+    ServerPorts,
+    require_open_ports,
+)
 from rke2_acceptance.components.pods.placement import (
     check_no_workload_on_servers,
     list_finished_pods_on_servers,
@@ -41,11 +44,11 @@ from ..helpers import (
 from ..sentences import describe_registration, describe_voters
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable
 
     from testinfra.host import Host
 
-    from rke2_acceptance.api import Cluster, Findings, Node, Wait
+    from rke2_acceptance.api import Cluster, Node, Wait
     from rke2_acceptance.cluster.queries.host.units import Units
     from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.cluster.queries.kube.pods import Pods
@@ -57,15 +60,6 @@ if TYPE_CHECKING:
     )
 
     Record = Callable[[str, object], None]
-
-
-def require_open_ports(findings: Findings, record: Record, remarks: Sequence[str] = ()) -> None:
-    """Fail if a port is blocked. Add the connections that were not tested to the gate's remarks."""
-
-    def leave_unchecked(portion: str, reason: str) -> None:
-        record("remarks", [*remarks, f"{portion} were not checked: {reason}"])
-
-    require_no_findings(drop_unmeasured(findings, leave_unchecked))
 
 
 @gate("C.1")

@@ -1,10 +1,10 @@
-"""Checks that the node LAN carries Hubble traffic and the VXLAN tunnel (gate E.5)."""
+"""Checks that the node LAN carries Hubble traffic and the VXLAN tunnel (E.5 and D2.status)."""
 
 from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
 from typing import TYPE_CHECKING, Any, Final
@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Level,
     Wait,
     combine_findings,
 )
@@ -22,11 +23,13 @@ from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.nodes import build_node_list_request, parse_nodes
 from rke2_acceptance.cluster.queries.kube.pods import parse_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
-from rke2_acceptance.cluster.queries.results import Unknown, excerpt
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
+from rke2_acceptance.components.cilium.release import CONFIG_MAP_NAME, parse_cilium_config
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
 
@@ -41,6 +44,7 @@ HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""
 _MAX_LISTED_NODES: Final = 6
 _VXLAN_PORT: Final = 8472
+_GENEVE_PORT: Final = 6081
 _AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
 _TCP_FAILURE_HINTS: Final = {
     TcpResult.REFUSED: (
@@ -91,6 +95,24 @@ class CiliumLan(Observer):
             for pair, tcp_result in port_results.items()
         }
         return LanConnectivity(ports, {name: health for name, (_, health) in results.items()})
+
+    @query
+    def tunnel(self) -> Query[tuple[int, LanConnectivity] | Unknown | None]:
+        """Return the tunnel's UDP port and the agents' probes, or None with native routing."""
+        without_hubble = replace(self.cluster, parts=self.cluster.parts - {Part.HUBBLE})
+        response, lan = yield (
+            build_cilium_config_request(self.cluster),
+            or_unknown(CiliumLan(without_hubble, self.client).connectivity.subquery()),
+        )
+        config = value_or_unknown(lambda: objects.parse_response(response, parse_cilium_config))
+        if isinstance(config, Unknown):
+            return config
+        if config.get("routing-mode") == "native" or config.get("tunnel") == "disabled":
+            return None
+        port = _GENEVE_PORT if config.get("tunnel-protocol") == "geneve" else _VXLAN_PORT
+        with suppress(ValueError):
+            port = int(config.get("tunnel-port", "")) or port
+        return lan if isinstance(lan, Unknown) else (port, lan)
 
     def _probe_hubble_ports(self, source: Node, nodes: Iterable[Node]) -> Query[HubblePortResults]:
         """Connect from `source` to the Hubble port of all other nodes, if there is Hubble."""
@@ -212,13 +234,36 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
         yield Finding(message, where=target, hint=_TCP_FAILURE_HINTS[tcp_result], symptom_of=causes)
 
 
-def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
+def check_tunnel_in_use(
+    tunnel: tuple[int, LanConnectivity] | Unknown | None, cluster: Cluster
+) -> Findings:
+    """Return the nodes that the tunnel does not reach, and a warning if it was not fully tested."""
+    if tunnel is None or len(cluster.nodes) == 1:
+        return ()
+    findings: Findings = ()
+    if isinstance(tunnel, Unknown):
+        reason = tunnel.reason
+    else:
+        port, lan = tunnel
+        findings = tuple(_check_tunnels(lan, port))
+        reason = next(_list_inconclusive_reasons(lan, cluster), "")
+    if findings or not reason:
+        return findings
+    brief = Finding(reason).copy_with(hint="")
+    return (Finding(f"the tunnel was not checked between all nodes: {brief}", level=Level.WARN),)
+
+
+def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Finding]:
     """Yield a finding for each node whose health endpoint fails other agents' probes."""
     failed: dict[str, dict[str, EndpointProbe]] = {}
     for source, target, probe in lan.iter_probes():
         if probe and probe.failed:
             failed.setdefault(target, {})[source] = probe
+    isolated = {name for name, sources in failed.items() if len(sources) == len(lan.agents) - 1}
     for target, sources in failed.items():
+        # A node that is cut off reaches no other node either, which is no fault of theirs.
+        if target not in isolated and isolated.issuperset(sources):
+            continue
         first = next(iter(sources.values()))
         message = f"the tunnel does not reach {target}'s endpoint {excerpt(first.address)}"
         details = [
@@ -230,7 +275,7 @@ def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
             message,
             where=target,
             details=details,
-            hint=f"check that UDP {_VXLAN_PORT} is open in both directions",
+            hint=f"check that UDP {port} is open in both directions",
             symptom_of=_AGENT_CAUSES,
         )
 
@@ -268,3 +313,9 @@ def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterat
             yield build_finding(
                 f"the agent has not probed {target} with {' and '.join(probe.pending)} yet"
             )
+
+
+def build_cilium_config_request(cluster: Cluster) -> KubeGet:
+    """Return the request for the options of a running Cilium."""
+    path = f"/api/v1/namespaces/kube-system/configmaps/{CONFIG_MAP_NAME}"
+    return KubeGet(path, cluster.limits.kubectl)

@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Node, Role
+from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
     Level,
+    require_no_findings,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
@@ -211,3 +213,14 @@ def drop_unmeasured(findings: Findings, leave_unchecked: Callable[[str, str], No
         reason = Finding(unknown[0].observed, where=unknown[0].where)
         leave_unchecked("some connections to the servers' ports", reason)
     return tuple(finding for finding in findings if finding not in unknown)
+
+
+def require_open_ports(
+    findings: Findings, record: Callable[[str, Any], None], remarks: Sequence[str] = ()
+) -> None:
+    """Fail if a port is blocked. Add the connections that were not tested to the gate's remarks."""
+
+    def leave_unchecked(portion: str, reason: str) -> None:
+        record(WARNINGS, [*remarks, f"{portion} were not checked: {reason}"])
+
+    require_no_findings(drop_unmeasured(findings, leave_unchecked))

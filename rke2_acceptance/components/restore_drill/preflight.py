@@ -27,6 +27,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.control_plane.outage import (
     Mounts,
     NodeMounts,
+    build_server_stop_steps,
     check_killall_unmounts_no_volume,
 )
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_enough_space
@@ -263,6 +264,9 @@ def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> 
     cluster, client = context.cluster, context.client
     first, nodes = cluster.first_control_plane, cluster.control_planes
     context.clear_cache()
+    # These steps need each server's settings, which must be readable before the first one stops.
+    for node in nodes:
+        build_server_stop_steps(node, context)
     markers, encryption = Markers(cluster, client), Encryption(cluster, client)
     setup = ServerSetups(cluster, client)
 

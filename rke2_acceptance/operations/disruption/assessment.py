@@ -26,6 +26,7 @@ from rke2_acceptance.common.messages.text import (
 from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
+from rke2_acceptance.components.nodes.startup import build_startup_request
 from rke2_acceptance.operations.disruption import access, control_plane, settings, startup, volumes
 from rke2_acceptance.operations.disruption.acceptances import find_acceptance, offer_acceptance
 from rke2_acceptance.operations.disruption.model import Disruption, Question
@@ -118,7 +119,10 @@ def assess(
         policy: The questions to ask, and the response to each obstacle.
         accepted: The reasons that `--accept` gives, or None if nothing can be accepted.
     """
-    if not isinstance(client, DryRunClient):
+    if isinstance(client, DryRunClient):
+        # A real run looks up RKE2's paths on each server that it asks.
+        client.send([build_startup_request(cluster, server) for server in cluster.control_planes])
+    else:
         client = PathLookupClient(cluster, RefreshingClient(client))
     # The first drills of a new cluster run before its kubeconfig has been copied.
     disruption = replace(

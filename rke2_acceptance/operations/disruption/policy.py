@@ -48,7 +48,7 @@ _TABLE: Final = {
     Question.CONFIGURATION: (_REFUSE, _REFUSE, _WARN,   _REFUSE, _REFUSE),
     Question.PREREQUISITES: (_REFUSE, _REFUSE, _WARN,   _REFUSE, _REFUSE),
     Question.REJOIN:        (_REFUSE, _REFUSE, _WARN,   _REFUSE, _REFUSE),
-    Question.SAME_VERSION:  (_REFUSE, _REFUSE, _WARN,   _REFUSE, _REFUSE),
+    Question.SAME_VERSION:  (_REFUSE, _REFUSE, _WARN,   _REFUSE, _NONE),
     Question.VOLUMES:       (_REFUSE, _REFUSE, _WARN,   _REFUSE, _NONE),
     Question.PORTS:         (_REFUSE, _REFUSE, _WARN,   _WARN,   _WARN),
 }  # fmt: skip

@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.queries.query import or_unknown, run_queries
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
-from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
+from rke2_acceptance.components.cilium.lan import HUBBLE_PORT, build_cilium_config_request
 from rke2_acceptance.components.etcd.etcd import Etcd
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
@@ -45,7 +45,6 @@ from rke2_acceptance.operations.preflight.pod_network import (
     DEFAULT_PORTS,
     PodNetwork,
     build_chart_config_request,
-    build_cilium_config_request,
     describe_pod_network,
     read_pod_network,
     read_separate_network,

@@ -16,7 +16,8 @@ from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.cilium.release import CONFIG_MAP_NAME, parse_cilium_config
+from rke2_acceptance.components.cilium.lan import build_cilium_config_request
+from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles
 from rke2_acceptance.components.nodes.yaml_file import YamlMapping, parse_yaml_file
 from rke2_acceptance.operations.preflight.path_plan import TCP, UDP, Port
@@ -213,12 +214,6 @@ def _get_port(parent: YamlMapping, key: str, default: int) -> int:
 def build_chart_config_request(cluster: Cluster, chart: str) -> KubeGet:
     """Return the request for a chart's HelmChartConfig, whose values may include secrets."""
     return KubeGet(f"{_CHART_CONFIGS}/{chart}", cluster.limits.kubectl, secret=True)
-
-
-def build_cilium_config_request(cluster: Cluster) -> KubeGet:
-    """Return the request for the options of a running Cilium."""
-    path = f"/api/v1/namespaces/kube-system/configmaps/{CONFIG_MAP_NAME}"
-    return KubeGet(path, cluster.limits.kubectl)
 
 
 def read_separate_network(ctx: Context, cni: Cni, *, has_api: bool) -> Query[PodNetwork]:

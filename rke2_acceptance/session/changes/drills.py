@@ -104,6 +104,7 @@ class DrillManager:
         scope: The ids of the gates that the authorization covers.
         window: How many seconds the authorization is valid.
         plan: Returns the run's plan, which is shown before the first change.
+        accepted: The reasons that `--accept` gives for obstacles to a disruption.
     """
 
     run: RunState
@@ -112,6 +113,7 @@ class DrillManager:
     scope: frozenset[str]
     window: float
     plan: Callable[[], Iterator[PlanSection]]
+    accepted: dict[str, str] = field(default_factory=dict, kw_only=True)
     memory: RestoreState = field(default_factory=RestoreState)
     progress: DrillProgress | None = None
     _authorization: Authorization | None = None
@@ -316,6 +318,8 @@ class DrillManager:
             record_fact=run.record_fact,
             add_note=run.notes.append,
             checks=DRILL_HEALTH_CHECKS,
+            # The one-time drills lead up to a reset of etcd, which cannot be undone.
+            accepted=None if run.current and run.current.gate.one_time else self.accepted,
             list_hosts_behind=run.client.bastion.list_hosts_behind,
             list_ssh_addresses=run.client.bastion.list_ssh_addresses,
             show_line=lambda line: progress.show_step(build_display_fields(line)),

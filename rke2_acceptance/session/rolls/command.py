@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -31,7 +30,7 @@ from rke2_acceptance.records.report import rolls
 from rke2_acceptance.records.report.advice import parse_target_options
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import invocation
-from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
+from rke2_acceptance.session.arguments.acceptances import split_acceptances
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
@@ -58,8 +57,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.session.run import Run
 
-# An object's name may contain a colon, so a colon that is followed by a space is preferred.
-_ACCEPTANCE: Final = re.compile(r"([^\s:=]+) ?(?:= ?(\S+?(?= ?: )|[^\s:]+))? ?: ?(.+)")
 
 _MAX_NAMES: Final = 10
 _MAX_NAME_LENGTH: Final = 80
@@ -68,18 +65,7 @@ _MAX_NODE_NAME_LENGTH: Final = 253
 
 def parse_acceptances(values: Iterable[str]) -> dict[str, str]:
     """Return the reasons by `NAME` or `NAME=OBJECT`, or raise `UsageError`."""
-    accepted = {}
-    for value in values:
-        text = clean_option_text(value, "--accept")
-        if not (match := _ACCEPTANCE.fullmatch(text)):
-            raise pytest.UsageError(
-                f'--accept="{text}": expected "NAME: reason" or "NAME=OBJECT: reason"'
-            )
-        name, subject, reason = match.groups()
-        _require_acceptable(name)
-        key = f"{name}={subject}" if subject else name
-        accepted[key] = parse_required_text(reason, "--accept")
-    return accepted
+    return split_acceptances(values, _require_acceptable)
 
 
 def _require_acceptable(name: str) -> None:

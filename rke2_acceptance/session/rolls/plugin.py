@@ -10,6 +10,7 @@ import pytest
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME, ROLL_TESTS
 from rke2_acceptance.procedures.model.run_kinds import list_shared_options
 from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.arguments.acceptances import accepts_for_drills, read_drill_acceptances
 from rke2_acceptance.session.rolls import options
 from rke2_acceptance.session.state import ROLL_MODULES, ROLL_REQUEST
 
@@ -37,6 +38,9 @@ def pytest_configure(config: pytest.Config) -> None:
     elif invocation.is_suite_run(config):
         for name in options.list_given_options(config):
             if name == "--accept" and invocation.accepts_gates(config):
+                continue
+            if name == "--accept" and accepts_for_drills(config):
+                read_drill_acceptances(config)
                 continue
             if name not in list_shared_options(markexpr):
                 raise pytest.UsageError(f"{name} belongs to a step of a roll, {_HOW_TO_SELECT}")

@@ -31,7 +31,7 @@ def inject(faults, lab):
 
 def configure(text, lab):
     for name in TARGETS:
-        add_settings(lab, name, text)
+        add_settings(lab, name, text.format(name))
 
 
 def use_as_jump_hosts(lab):
@@ -63,7 +63,7 @@ OBSTACLES = {
     ),
     Question.CONFIGURATION: (partial(configure, "node-name: other"), "register as another node"),
     Question.PREREQUISITES: (partial(configure, "resolv-conf: /etc/missing"), "/etc/missing"),
-    Question.REJOIN: (partial(configure, "token: no-longer-valid"), "token is not the cluster's"),
+    Question.REJOIN: (partial(configure, "token: only-for-{}"), "token is not the cluster's"),
     Question.SAME_VERSION: (install_next_release, "v1.37.0"),
     Question.VOLUMES: (partial(inject, "longhorn-degraded"), "is degraded"),
     Question.PORTS: (
@@ -80,7 +80,8 @@ WAYS = {
     "WorkerDrain": ("-- ---- ---- R-", Caller.DRILL, ways.try_drain),
     "WorkerReboot": ("R- ---- RRRR RR", Caller.DRILL, ways.try_reboot),
     "RestoreDrill": ("-R ---- RRRR RR", Caller.RESTORE_DRILL, ways.try_restore_drill),
-    "restore": ("-R ---- RRRR -w", Caller.RESTORE, ways.try_restore),
+    "restore": ("-- ---- RRR- -w", Caller.RESTORE, ways.try_restore),
+    "rollback": ("-R ---- RRR- -w", Caller.RESTORE, partial(ways.try_restore, is_rollback=True)),
 }
 for command, with_engine, plain in [
     (ways.STOP, "-- RRRR RRRR RR", "-- Rwww wwww ww"),

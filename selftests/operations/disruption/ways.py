@@ -134,8 +134,9 @@ def try_roll(kind, lab):
     return outcome
 
 
-def try_restore(lab):
+def try_restore(lab, *, is_rollback=False):
+    lab.hand_over("rollback" if is_rollback else "restore")
     outcome = Outcome()
     with patch.object(Context, "warn", outcome.warnings.append):
-        outcome.refusals += lab.before().failures.values()
+        outcome.refusals += lab.before(is_rollback=is_rollback).failures.values()
     return outcome

@@ -91,7 +91,7 @@ CILIUM_GATES: tuple[Gate, ...] = (
         title="`cilium status` reports no errors or warnings, and an agent on every node",
         section=_CILIUM_SECTION,
         stop="missing cilium-ds pod on any node; fix before phase W",
-        queries=("cilium_status.report", "nodes.via_api", "rollouts.cilium"),
+        queries=("cilium_status.report", "nodes.via_api", "rollouts.cilium", "cilium_lan.tunnel"),
         deviation=(
             "the status is polled as JSON until it is healthy, because the text output is "
             "coloured and lacks the KVStore, Conntrack and ControllerStatus lines that the "

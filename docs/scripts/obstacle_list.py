@@ -1,0 +1,69 @@
+"""Generates docs/obstacles.md from the policies of the ways to take a node down."""
+
+from pathlib import Path
+
+from docs.scripts.markdown import format_table
+from rke2_acceptance.operations.disruption.model import Question
+from rke2_acceptance.operations.disruption.policy import ACCEPTABLE, POLICIES, Caller
+
+TARGET = Path(__file__).parents[1] / "obstacles.md"
+_OBSTACLES = {
+    Question.WAY_IN: "A reboot would cut the suite's own connections.",
+    Question.KILLALL: "`rke2-killall.sh` would run, and could delete RKE2's data.",
+    Question.QUORUM: "etcd cannot spare the server now.",
+    Question.OUTAGE: "The cluster has too few servers to keep its API.",
+    Question.API: "No other API server is ready.",
+    Question.VIP: "No other server runs keepalived.",
+    Question.CONFIGURATION: "RKE2 would not start with the settings on disk.",
+    Question.PREREQUISITES: "The host lacks something that RKE2 needs to start.",
+    Question.REJOIN: "The node's token or password would be rejected.",
+    Question.SAME_VERSION: "A start would change RKE2's version.",
+    Question.VOLUMES: "A Longhorn volume is degraded.",
+    Question.PORTS: "New connections to a server's port 2379, 2380, 6443 or 9345 fail.",
+}
+_PAGE = """\
+<!-- `make docs` generates this page with docs/scripts/obstacle_list.py. -->
+
+# Before a node goes down
+
+Drills, rolls and restores first measure whether the cluster can spare a node, and whether that \
+node would return. An undo never waits for this measurement.
+
+{table}
+- A drill that only drains a node checks only the volumes.
+- A plain drill is a test of yours that sends its own commands. It is refused for etcd's quorum \
+only if another member was already down.
+- An upgrade may change the version, and a replaced host has gates of its own for its first start.
+- `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
+
+If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions, \
+because a drill that they could refuse needs their answer.
+
+## Accepting an obstacle
+
+A drill takes the same ids as a roll. The acceptance is logged, and lasts for that run:
+
+```
+rke2-acceptance --gate=W-2 --authorize=NAME --accept='next.volumes: only scratch data'
+```
+
+The drills of F6 accept nothing. No acceptance lets a built-in drill or a `CommandDrill` stop \
+the only server, one of two etcd members, or the admin node.
+"""
+
+
+def render() -> str:
+    """Return the page, with a row for each obstacle and a column for each caller."""
+    rows = [
+        (
+            _OBSTACLES[question],
+            *(POLICIES[caller][question] for caller in Caller),
+            f"`{question}`" if question in ACCEPTABLE else "no",
+        )
+        for question in Question
+    ]
+    return _PAGE.format(table=format_table(("Obstacle", *Caller, "`--accept`"), rows))
+
+
+if __name__ == "__main__":
+    TARGET.write_text(render(), encoding="utf-8")

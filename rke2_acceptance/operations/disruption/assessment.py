@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.context import Context
@@ -11,6 +12,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Level,
+    combine_findings,
 )
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.query import (
@@ -27,24 +29,28 @@ from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_s
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.components.nodes.startup import build_startup_request
+from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.operations.disruption import access, control_plane, settings, startup, volumes
 from rke2_acceptance.operations.disruption.acceptances import find_acceptance, offer_acceptance
 from rke2_acceptance.operations.disruption.model import Disruption, Question
 from rke2_acceptance.operations.disruption.policy import (
     ACCEPTABLE,
     MUST_BE_ANSWERED,
+    POLICIES,
+    Caller,
     Policy,
     Response,
     applies,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.requests import (
         Client,
     )
+    from rke2_acceptance.drills.read_only_context import ReadOnlyContext
 
 _MAX_NOTE_LENGTH: Final = 600
 
@@ -160,3 +166,16 @@ def assess(
 def _format_note(label: str, finding: Finding) -> str:
     """Return a finding as one line, without its advice."""
     return sanitize(f"{label}: {finding.copy_with(hint='')}", _MAX_NOTE_LENGTH)
+
+
+def check_for_drill(
+    context: ReadOnlyContext, nodes: Sequence[Node], kind: DisruptionKind
+) -> Findings:
+    """Return the obstacles that refuse a drill, and show and log everything else that was found."""
+    disruption = Disruption(nodes, kind, list_hosts_behind=context.list_hosts_behind)
+    policy = POLICIES[Caller.RESTORE_DRILL if kind is DisruptionKind.RESET else Caller.DRILL]
+    assessment = assess(context.cluster, context.client, disruption, policy, context.accepted)
+    for note in dict.fromkeys(assessment.notes):
+        context.log("check before the disruption", state="done", why=note)
+        context.add_note(f"{context.gate}: {note}")
+    return combine_findings(chain.from_iterable(assessment.refusals.values()), ())

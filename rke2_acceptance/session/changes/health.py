@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from itertools import chain
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding, combine_findings
+from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
@@ -14,9 +13,6 @@ from rke2_acceptance.components.restore_drill.workloads_before_restore import (
     check_only_control_planes,
 )
 from rke2_acceptance.drills.health import DisruptionKind, HealthChecks
-from rke2_acceptance.operations.disruption.assessment import assess
-from rke2_acceptance.operations.disruption.model import Disruption
-from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -48,14 +44,11 @@ def _check_killall(cluster: Cluster, client: Client, node: Node) -> Findings:
 def _check_disruption(
     context: ReadOnlyContext, nodes: Sequence[Node], kind: DisruptionKind
 ) -> Findings:
-    """Return the obstacles that refuse a drill, and show and log everything else that was found."""
-    disruption = Disruption(nodes, kind, list_hosts_behind=context.list_hosts_behind)
-    policy = POLICIES[Caller.RESTORE_DRILL if kind is DisruptionKind.RESET else Caller.DRILL]
-    assessment = assess(context.cluster, context.client, disruption, policy, context.accepted)
-    for note in dict.fromkeys(assessment.notes):
-        context.log("check before the disruption", state="done", why=note)
-        context.add_note(f"{context.gate}: {note}")
-    return combine_findings(chain.from_iterable(assessment.refusals.values()), ())
+    """Return the obstacles that refuse a drill."""
+    # The start rules take time to import, and most runs take no node down.
+    from rke2_acceptance.operations.disruption.assessment import check_for_drill
+
+    return check_for_drill(context, nodes, kind)
 
 
 DRILL_HEALTH_CHECKS = HealthChecks(

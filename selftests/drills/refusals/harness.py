@@ -50,11 +50,11 @@ def ask_only(*questions):
     def check(context, nodes, kind):
         policies = {
             caller: {question: policy[question] for question in questions}
-            for caller, policy in health.POLICIES.items()
+            for caller, policy in assessment.POLICIES.items()
         }
         # These hosts have RKE2's default paths, and no cache from which to discard a result.
         with (
-            patch.object(health, "POLICIES", policies),
+            patch.object(assessment, "POLICIES", policies),
             patch.object(assessment, "PathLookupClient", lambda *_: context.client),
         ):
             return health.DRILL_HEALTH_CHECKS.check_disruption(context, nodes, kind)

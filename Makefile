@@ -82,6 +82,7 @@ bench: .venv/.bench ## compare round trips, time and memory with testinfra and A
 	@.ci/step 'benchmarks' .ci/bench
 
 docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and the API, the inventory's schema, and the guides' transcripts
+	@.ci/step 'digests of the built-in tests' $(python) -m docs.scripts.gate_digests
 	@.ci/step 'docs/gates.md' $(python) -m docs.scripts.gate_list
 	@.ci/step 'docs/development/api.md' $(python) -m docs.scripts.api_reference
 	@.ci/step 'docs/limits.md' $(python) -m docs.scripts.limit_list

@@ -226,7 +226,10 @@ class Run(RunState):
 
     def finish_gate(self, attempt: GateAttempt) -> GateRecord:
         """Decide the gate's verdict, write it to the log, and return the record."""
-        if DIGEST_FACT in attempt.facts and decide_verdict(attempt)[0] is Verdict.PASS:
+        if DIGEST_FACT in attempt.facts and decide_verdict(attempt)[0] in {
+            Verdict.PASS,
+            Verdict.ATTESTED,
+        }:
             self._report_changed_code(attempt)
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
@@ -246,7 +249,7 @@ class Run(RunState):
         return record
 
     def _report_changed_code(self, attempt: GateAttempt) -> None:
-        """Log a deviation if a user's gate is about to pass with other code than it failed with."""
+        """Log a deviation if a gate is about to pass with edited code."""
         try:
             failed_digest = self.ledger.read().failed_digests.get(attempt.key)
         except LedgerError as error:

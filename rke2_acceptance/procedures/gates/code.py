@@ -31,6 +31,11 @@ class SourceIndex:
         indexes = [self._index_files((path,)), self._index_files(helpers)]
         return find_used_definitions(function, indexes)
 
+    def compute_test_digest(self, path: Path, line: int, helpers: tuple[Path, ...]) -> str:
+        """Return the digest of the test at this line, or an empty string if there is none."""
+        function = self.get_functions(path).get(line)
+        return compute_digest(self.find_used(function, path, helpers)) if function else ""
+
     def locate(self, definition: ast.AST, paths: Iterable[Path]) -> Path:
         """Return the one of these files that contains the definition."""
         return next(path for path in paths if definition in ast.walk(self._parse(path)))

@@ -19,7 +19,7 @@ from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.names import expand_host_name
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.procedures.gates import code
+from rke2_acceptance.procedures.gates import code, released_tests
 from rke2_acceptance.procedures.model.declarations import (
     DeclarationError,
     Declarations,
@@ -70,6 +70,7 @@ def read_declarations(cluster: Cluster | None) -> Declarations:
     declared: list[GateDeclaration] = []
     paths: list[Path] = []
     built_in: dict[str, GateDeclaration] = {}
+    built_in_tests: dict[str, tuple[Path, int]] = {}
     for path in dict.fromkeys(files):
         source = _SourceFile(path, cluster)
         phases += source.read_phases()
@@ -79,6 +80,7 @@ def read_declarations(cluster: Cluster | None) -> Declarations:
                 raise DeclarationError(gate.location, f"{problem}; give yours a new id")
             if gates.is_built_in(gate.id):
                 built_in[gate.id] = gate
+                built_in_tests[gate.id] = (path, gate.line)
             else:
                 declared.append(gate)
                 paths.append(path)
@@ -88,7 +90,18 @@ def read_declarations(cluster: Cluster | None) -> Declarations:
         problem = f"at most {_MAX_PHASES} phases and {_MAX_GATES} gates can be declared"
         raise DeclarationError(excess[0], f"{problem}; combine some")
     claims = gates.list_edited_claims({gate.id: gate.claim for gate in built_in.values()})
-    return Declarations(tuple(phases), tuple(_add_digests(declared, paths, cluster)), claims)
+    edits = released_tests.list_edited_tests(built_in_tests)
+    return Declarations(tuple(phases), tuple(_add_digests(declared, paths, cluster)), claims, edits)
+
+
+def locate_built_in_tests() -> dict[str, tuple[Path, int]]:
+    """Return the file and the line of each built-in gate's test."""
+    return {
+        gate.id: (path, gate.line)
+        for path in list_python_files(TESTS_DIR)
+        for gate in _SourceFile(path, None).read_gates()
+        if gates.is_built_in(gate.id)
+    }
 
 
 def _add_digests(
@@ -98,10 +111,8 @@ def _add_digests(
     index = code.SourceIndex()
     list_files = cache(lambda root: tuple(list_python_files(root)))
     for gate, path in zip(declared, paths, strict=True):
-        function = index.get_functions(path).get(int(gate.location.rpartition(":")[2]))
         helpers = index.select_helpers(list_files(find_helper_directory(path, cluster)))
-        digest = code.compute_digest(index.find_used(function, path, helpers)) if function else ""
-        yield replace(gate, digest=digest)
+        yield replace(gate, digest=index.compute_test_digest(path, gate.line, helpers))
 
 
 def find_helper_directory(path: Path, cluster: Cluster | None) -> Path:

@@ -46,17 +46,24 @@ class GateDeclaration(Struct, frozen=True, omit_defaults=True):
     removed_on: str = ""
     digest: str = ""
 
+    @property
+    def line(self) -> int:
+        """Return the number of the line that has the decorator."""
+        return int(self.location.rpartition(":")[2])
+
 
 class Declarations(Struct, frozen=True, omit_defaults=True):
     """Everything that a user has added to the built-in procedures, in the order of the files.
 
     Attributes:
         claims: The ID and the new claim of each built-in gate whose claim was edited.
+        edits: The ID and the digest of each built-in gate whose test differs from the release's.
     """
 
     phases: tuple[PhaseDeclaration, ...] = ()
     gates: tuple[GateDeclaration, ...] = ()
     claims: tuple[tuple[str, str], ...] = ()
+    edits: tuple[tuple[str, str], ...] = ()
 
     def __bool__(self) -> bool:
-        return bool(self.phases or self.gates or self.claims)
+        return bool(self.phases or self.gates or self.claims or self.edits)

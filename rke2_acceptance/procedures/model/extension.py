@@ -78,6 +78,7 @@ class _Extension:
     def __init__(self, base: Procedure, declarations: Declarations) -> None:
         self._base = base
         self._claims = dict(declarations.claims)
+        self._edits = dict(declarations.edits)
         self._built_in_steps = {step.value.lower(): step for step in base.step_titles}
         self._gate_ids = {gate_id.lower(): gate_id for gate_id in base.gates}
         self._phase_by_prefix = {
@@ -195,7 +196,7 @@ class _Extension:
         for name, step in steps.items():
             for gate in self._base.gates.values():
                 if gate.phase is step:
-                    gates[gate.id] = self._apply_claim(gate)
+                    gates[gate.id] = self._apply_edits(gate)
                     titles[step] = self._base.step_titles[step]
             for declared in self._order_gates(name):
                 gates[declared.id] = self._build_gate(declared, step, steps)
@@ -216,8 +217,10 @@ class _Extension:
             },
         )
 
-    def _apply_claim(self, gate: Gate) -> Gate:
-        """Return a built-in gate with the claim that its test states."""
+    def _apply_edits(self, gate: Gate) -> Gate:
+        """Return a built-in gate with the claim that its test states, and any edit's digest."""
+        if digest := self._edits.get(gate.id):
+            gate = replace(gate, code_digest=_clean(digest))
         if claim := self._claims.get(gate.id):
             return replace(gate, title=_clean(claim), short_title="")
         return gate

@@ -104,7 +104,7 @@ class Gate:
         depends_on_steps: Further phases whose gates must be satisfied first.
         declared_at: The file and line of a gate that a user has declared, or else empty.
         acceptable: A named person may accept a failure of this built-in gate.
-        code_digest: The digest of such a gate's code, as the latest run has found it.
+        code_digest: The latest digest of the code of such a gate, or of an edited built-in one.
     """
 
     id: str

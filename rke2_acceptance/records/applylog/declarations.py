@@ -83,10 +83,16 @@ def describe_changed_gates(current: Declarations, logged: Declarations) -> dict[
     return notes
 
 
+def get_code_digest(record: GateRecord) -> object:
+    """Return the digest of the code that a record comes from. An unedited gate logs none."""
+    return record.facts.get(DIGEST_FACT, "released" if gates.is_built_in(record.gate) else None)
+
+
 def describe_changed_code(gate_id: str, failed_digest: object, passed_digest: object) -> str:
-    """Return a note if a gate has passed with other code than it failed with, or else nothing."""
+    """Return a note if a gate has passed with other code than it failed or was released with."""
     if not (failed_digest and passed_digest) or failed_digest == passed_digest:
-        return ""
+        note = f"{gate_id} has passed with an edited test (digest {passed_digest})"
+        return note if gates.is_built_in(gate_id) else ""
     return (
         f"the code of {gate_id} was changed between its FAIL and this PASS "
         f"(digest {str(failed_digest)[:12]}, now {str(passed_digest)[:12]})"
@@ -94,8 +100,8 @@ def describe_changed_code(gate_id: str, failed_digest: object, passed_digest: ob
 
 
 def has_other_code(gate: gates.Gate, record: GateRecord) -> bool:
-    """Return whether the code of a user's gate has been edited since the record was written."""
-    recorded = record.facts.get(DIGEST_FACT)
+    """Return whether the code of a gate has been edited since the record was written."""
+    recorded = get_code_digest(record)
     return bool(recorded and gate.code_digest) and recorded != gate.code_digest
 
 

@@ -69,9 +69,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if gate.is_declared and gate.attested:
         # The test may take `statement` without calling it.
         run.require_statement()
+    if gate.code_digest and not attempt.attested:
+        attempt.facts[DIGEST_FACT] = gate.code_digest
     if not (gate.attested or attempt.attested):
-        if gate.code_digest:
-            attempt.facts[DIGEST_FACT] = gate.code_digest
         inspection.require_body(item)
     if attempt.drill_admitted and gate.is_user_code:
         _start_drill(item, run, attempt)

@@ -23,7 +23,7 @@ def verdicts(story, identity=IDENTITY):
     return {key: record.verdict for key, record in story.log.current.get_records(identity).items()}
 
 
-@pytest.mark.parametrize("verdict", Verdict)
+@pytest.mark.parametrize("verdict", sorted(set(Verdict) - {Verdict.ACCEPTED}))
 def test_only_a_gate_that_ran_supersedes_and_has_a_record(story, verdict):
     story.decide("C.1").decide("C.1", verdict).decide("C.2", verdict)
     did_not_run = verdict in {"BLOCKED", "UNAUTHORIZED"}

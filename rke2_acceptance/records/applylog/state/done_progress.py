@@ -12,7 +12,7 @@ from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.describe import Attestation
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import GateRecord
-from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTE, StatusEvaluator
+from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTES, StatusEvaluator
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
 from rke2_acceptance.records.applylog.state.restores import LoggedRestore
@@ -52,7 +52,7 @@ class GateEvidence:
     @property
     def shows_note(self) -> bool:
         """Return whether the note says why this is no evidence, or weaker evidence."""
-        return bool(self.note) and (not self.is_satisfied or self.note == EDITED_NOTE)
+        return bool(self.note) and (not self.is_satisfied or self.note in EDITED_NOTES)
 
     @property
     def date_text(self) -> str:

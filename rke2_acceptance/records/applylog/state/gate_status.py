@@ -19,7 +19,11 @@ from rke2_acceptance.procedures.gates import Gate
 from rke2_acceptance.procedures.model.gate import Step
 from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.records.applylog.declarations import has_other_claim, has_other_code
+from rke2_acceptance.records.applylog.declarations import (
+    DIGEST_FACT,
+    has_other_claim,
+    has_other_code,
+)
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.records.applylog.record import GateRecord, LogLine, parse_name_set
 from rke2_acceptance.records.applylog.restore import RESTORE_ID
@@ -27,7 +31,8 @@ from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
 
 EDITED_NOTE: Final = "its code has changed since its PASS"
-EDITED_NOTES: Final = (EDITED_NOTE,)
+_EDITED_BEFORE_NOTE: Final = "its verdict comes from an edited test"
+EDITED_NOTES: Final = (EDITED_NOTE, _EDITED_BEFORE_NOTE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,20 +65,23 @@ class GateStatus:
 
     @property
     def is_edited(self) -> bool:
-        """Return whether the verdict counts, although the gate's code has changed since."""
-        return bool(
-            self.is_satisfied
-            and not self.caveat
-            and self.record
-            and has_other_code(self.gate, self.record)
-        )
+        """Return whether the verdict counts, although the gate's code has been edited."""
+        return self._edit_note is not None
 
     @property
     def note(self) -> str | None:
         """Return what a reader must know besides the verdict, if anything."""
-        if self.is_edited:
-            return EDITED_NOTE
-        return self.invalid_reason or self.caveat
+        return self._edit_note or self.invalid_reason or self.caveat
+
+    @property
+    def _edit_note(self) -> str | None:
+        """Return how an edit of the gate's code weakens a verdict that counts, if one does."""
+        if not (self.record and self.is_satisfied) or self.caveat:
+            return None
+        if DIGEST_FACT in self.record.facts and not self.gate.is_declared:
+            return _EDITED_BEFORE_NOTE
+        has_passed = self.record.verdict is Verdict.PASS or self.gate.is_declared
+        return EDITED_NOTE if has_passed and has_other_code(self.gate, self.record) else None
 
 
 def list_gate_statuses(log: LogState) -> list[GateStatus]:
@@ -164,10 +172,6 @@ class StatusEvaluator:
             if record.gate in prerequisites and self.can_block(self._graph.get_gate(record.gate)):
                 return record
         return None
-
-    def list_steps_with_removed_failures(self) -> set[Step]:
-        """Return the phases that are not done because of a removed failure."""
-        return {self._graph.get_gate(record.gate).phase for record in self.list_removed_failures()}
 
     def get_status(self, key: str) -> GateStatus:
         """Return the status of the gate with that key."""

@@ -21,7 +21,7 @@ from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.chain import ChainVerifier, build_broken_log_error, read_head
 from rke2_acceptance.records.applylog.declarations import (
     DECLARED_FIELD,
-    DIGEST_FACT,
+    get_code_digest,
     parse_declarations,
 )
 from rke2_acceptance.records.applylog.errors import LedgerError
@@ -282,7 +282,7 @@ class LogState:
         if record:
             self.latest_records[record.key] = record
             if record.measured_verdict is Verdict.FAIL:
-                self.failed_digests[record.key] = record.facts.get(DIGEST_FACT)
+                self.failed_digests[record.key] = get_code_digest(record)
             elif record.verdict is Verdict.PASS:
                 self.failed_digests.pop(record.key, None)
         elif check := history.parse_check_record(line):

@@ -8,6 +8,7 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated, shorten
 from rke2_acceptance.procedures.gates import find_gate
+from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.describe import (
     Attestation,
     format_result_status,
@@ -64,6 +65,7 @@ def _describe_pass(record: GateRecord) -> list[str]:
     if not sentences and not outage:
         sentences = _describe_responses(record)
     lines = [
+        str(record.facts.get("deviation", "")) if DIGEST_FACT in facts else "",
         *_limit_lines([f"warning: {format_value(warnings)}" if warnings else "", *sentences]),
         f"{outage[:1].upper()}{outage[1:]}." if outage else "",
         *describe_coverage(facts),

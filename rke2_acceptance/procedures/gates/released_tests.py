@@ -1,0 +1,55 @@
+"""Finds the built-in gates whose tests differ from those of this release.
+
+Comparing with the release, and not with the log, shows an edit that was made before the first run,
+and keeps an upgrade of the suite from looking like one. `make docs` writes the release's digests.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.common.workstation.installation import SUITE_DIR
+from rke2_acceptance.procedures.gates import code
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+DIGESTS_FILE: Final = Path(__file__).with_suffix(".json")
+_HELPERS: Final = (SUITE_DIR / "tests" / "helpers.py", SUITE_DIR / "tests" / "sentences.py")
+# Readers of the log take any whole SHA-256 among a gate's facts for that of its saved plan.
+_DIGEST_LENGTH: Final = 12
+
+
+def list_edited_tests(tests: Mapping[str, tuple[Path, int]]) -> tuple[tuple[str, str], ...]:
+    """Return the ID and the digest of each edited gate, given the file and line of each test."""
+    released = json.loads(DIGESTS_FILE.read_bytes())
+    # Hashing the files takes a small fraction of the time that their syntax trees take.
+    if _hash_files(tests) == released["files"]:
+        return ()
+    return tuple(sorted(_compute_digests(tests).items() - released["gates"].items()))
+
+
+def render_digests(tests: Mapping[str, tuple[Path, int]]) -> str:
+    """Return the content of `DIGESTS_FILE` for these tests."""
+    digests = {"files": _hash_files(tests), "gates": _compute_digests(tests)}
+    return json.dumps(digests, indent=2) + "\n"
+
+
+def _hash_files(tests: Mapping[str, tuple[Path, int]]) -> str:
+    """Return one SHA-256 of the files that contain the tests and their helpers."""
+    paths = sorted({*_HELPERS, *(path for path, _ in tests.values())})
+    return hashlib.sha256(
+        b"".join(path.read_bytes() for path in paths if path.is_file())
+    ).hexdigest()
+
+
+def _compute_digests(tests: Mapping[str, tuple[Path, int]]) -> dict[str, str]:
+    """Return the digest of each test with the definitions that it uses."""
+    index = code.SourceIndex()
+    return {
+        gate_id: index.compute_test_digest(path, line, _HELPERS)[:_DIGEST_LENGTH]
+        for gate_id, (path, line) in tests.items()
+    }

@@ -1,0 +1,68 @@
+"""A built-in gate whose test was edited never gives a plain PASS."""
+
+import shutil
+from datetime import UTC, datetime
+from functools import partial
+
+import pytest
+
+from rke2_acceptance.procedures.gates import Phase, released_tests
+from rke2_acceptance.procedures.gates.sources import locate_built_in_tests
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.records.applylog.state.log_state import LogReader
+from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
+from selftests.passed import pass_all_before
+from selftests.project.tree import ROOT
+from selftests.session.suite import log_lines, suite
+
+ASSERTION = "assert_bastion_set_up(setup, cluster)"
+
+
+def test_the_released_digests_are_current():
+    expected = released_tests.render_digests(locate_built_in_tests())
+    assert released_tests.DIGESTS_FILE.read_text() == expected, (
+        "run: python -m docs.scripts.gate_digests"
+    )
+
+
+@pytest.mark.parametrize(
+    ("replacement", "edited"), [("pass", ["E.0"]), (f"{ASSERTION}  # why", [])]
+)
+def test_only_a_change_of_the_code_is_an_edit(tmp_path, replacement, edited):
+    path, line = locate_built_in_tests()["E.0"]
+    copy = tmp_path / path.name
+    copy.write_text(path.read_text().replace(ASSERTION, replacement), newline="\r\n")
+    assert list(dict(released_tests.list_edited_tests({"E.0": (copy, line)}))) == edited
+
+
+@pytest.mark.thorough
+def test_a_pass_after_an_edit_is_marked_until_the_released_test_passes(tmp_path):
+    for name in ("rke2_acceptance", "tests", "fixtures", "inventories"):
+        shutil.copytree(ROOT / name, tmp_path / name)
+    for name in ("conftest.py", "pyproject.toml"):
+        shutil.copy(ROOT / name, tmp_path)
+    test = tmp_path / "tests" / "e" / "test_gates.py"
+    test.write_text(test.read_text().replace(ASSERTION, "pass"))
+    scenario = tmp_path / "helm.yaml"
+    scenario.write_text(
+        "name: Helm 4\nreplies: [{host: wetopi-ops01, command: helm version, stdout: v4.0.1}]"
+    )
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+    run = partial(suite, "--lab", f"--reports={reports}", "--gate=E.0")
+
+    def read_summaries():
+        log = LogReader(reports / "lab", "").read()
+        status = " ".join(format_status_lines(log, datetime.now(UTC)))
+        done = " ".join(format_done_lines(compute_done_progress(log)))
+        return status, done
+
+    assert run(f"--scenario={scenario}").status == 1
+    for note in ("changed between its FAIL and this PASS", "has passed with an edited test"):
+        edited = run(f"--scenario={scenario}", cwd=tmp_path, fresh=True)
+        assert edited.status == 0
+        assert note in edited.text
+        deviations = [line for line in log_lines(reports) if line["kind"] == "deviation"]
+        assert note in deviations[-1]["deviation"]
+    assert all("comes from an edited test" in text for text in read_summaries())
+    assert run().status == 0
+    assert not any("edited" in text for text in read_summaries())

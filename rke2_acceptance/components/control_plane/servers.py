@@ -43,6 +43,11 @@ class ServerState:
         """Return whether the server has an etcd member that is known to be part of a quorum."""
         return self.parts.get("etcd") == ()
 
+    def as_repaired(self) -> ServerState:
+        """Return the state in which every part that could be measured passes."""
+        unknown = {name: part for name, part in self.parts.items() if isinstance(part, Unknown)}
+        return ServerState({name: unknown.get(name, ()) for name in self.parts})
+
     def list_regressions(self, before: ServerState) -> Findings:
         """Return the findings of the first part that passed before, and does not pass now."""
         for name, part in self.parts.items():

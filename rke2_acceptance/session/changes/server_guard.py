@@ -57,6 +57,7 @@ class ServerGuard:
 
     Attributes:
         warnings: The warnings about the current host's test.
+        is_repeat: Whether the current host's test repeats one that has left the latch.
         protects_quorum: Whether a stop may still be refused. That ends with the test's first stop
             or its teardown, because any later stop may be a part of the undo.
     """
@@ -64,28 +65,24 @@ class ServerGuard:
     cluster: Cluster
     client: RemoteClient
     warnings: list[str] = field(default_factory=list)
+    is_repeat: bool = False
     protects_quorum: bool = True
+    _unhealthy: dict[Node, ServerState] = field(default_factory=dict)
     _healthy: dict[Node, ServerState] = field(default_factory=dict)
     _votes: dict[str, bool] = field(default_factory=dict)
     _stopped: set[Node] = field(default_factory=set)
     _old_boot_ids: dict[Node, str] = field(default_factory=dict)
 
     def measure_before_test(self) -> None:
-        """Record which servers are healthy, and warn about the others."""
+        """Record which servers are healthy, and which of etcd's members are up."""
         self.warnings = []
         self.protects_quorum = True
         self._old_boot_ids = {}
         states = self._read_states()
         self._votes = Servers(self.cluster, self.client).votes()
-        for node, state in states.items():
-            if state.is_healthy:
-                self._healthy[node] = state
-            # A server that an earlier host's test has taken down is still expected to return.
-            elif node not in self._healthy:
-                problem = "unhealthy" if state.is_reachable else "unreachable"
-                self.warnings.append(
-                    f"{node.name} was {problem} before the drill, so the suite did not wait for it"
-                )
+        # A server that an earlier host's test has taken down is still expected to return.
+        self._healthy |= {node: state for node, state in states.items() if state.is_healthy}
+        self._unhealthy = {node: states[node] for node in states if node not in self._healthy}
 
     def is_running(self, node: Node) -> bool:
         """Return whether the node is a healthy server that this drill has not stopped."""
@@ -152,6 +149,9 @@ class ServerGuard:
             self._stopped.add(node)
         elif effect is not CommandEffect.DRAIN:
             self._stopped.discard(node)
+            # Otherwise a repeat would pass, and clear the latch, on the server that it had lost.
+            if self.is_repeat and any(self._votes.values()) and node in self._unhealthy:
+                self._healthy[node] = self._unhealthy.pop(node).as_repaired()
         if effect in _SHUTDOWNS and not isinstance(boot_id := self._read_boot_id(node), Unknown):
             self._old_boot_ids[node] = boot_id
 
@@ -162,6 +162,11 @@ class ServerGuard:
             CheckFailedError: A server has not returned in time.
             InconclusiveError: No server can be reached.
         """
+        for node, state in self._unhealthy.items():
+            problem = "unhealthy" if state.is_reachable else "unreachable"
+            self.warnings.append(
+                f"{node.name} was {problem} before the drill, so the suite did not wait for it"
+            )
         limits = self.cluster.limits
         shutdown_deadline = Deadline.after(limits.server_stop)
         warnings: list[str] = []

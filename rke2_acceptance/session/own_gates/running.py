@@ -191,6 +191,7 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)
     key = get_logged_key(item)
     is_repeat = run.drills.has_seen_latch or key in run.ledger.read().alarms.by_key
+    guard.is_repeat = is_repeat
     locks.set_drill_latch(key, run.ledger.run)
     if not log(RUNNING_TEST, state="sending", host=_get_host(attempt)):
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)

@@ -104,6 +104,17 @@ def test_a_server_that_is_not_meant_to_stay_stopped_must_return(servers, effects
         servers.guard.wait_for_servers(Mock())
 
 
+def test_a_repeat_does_not_pass_on_the_server_that_is_still_down(servers):
+    servers.down = {FIRST}
+    servers.guard.measure_before_test()
+    servers.guard.is_repeat = True
+    servers.send(FIRST, "KILLALL", "START")
+    with pytest.raises(CheckFailedError, match="rke-cp01 did not return"):
+        servers.guard.wait_for_servers(Mock())
+    servers.down = set()
+    servers.guard.wait_for_servers(Mock())
+
+
 def test_one_deliberate_stop_does_not_excuse_another_server(servers):
     servers.guard.measure_before_test()
     servers.send(FIRST, "STOP")

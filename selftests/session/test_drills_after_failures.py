@@ -98,7 +98,10 @@ def test_a_refused_drill_blocks_the_next_only_if_it_has_caused_a_fault(has_confi
     attempt = GateAttempt(CUSTOM_DRILL, None, "key", datetime.now(UTC), drill_admitted=True)
     attempt.not_run = NotRunError(Verdict.BLOCKED, "the second node is the only server")
     activity = DrillActivity(
-        is_repeat=False, guard=MagicMock(), has_confirmed_fault=has_confirmed_fault
+        is_repeat=False,
+        guard=MagicMock(),
+        lab_log=MagicMock(),
+        has_confirmed_fault=has_confirmed_fault,
     )
     run = MagicMock(failed_drill=None, drill_activity=activity)
     run.recorder.record.return_value.verdict = Verdict.BLOCKED

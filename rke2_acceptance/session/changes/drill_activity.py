@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.requests import Request
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.session.changes.server_guard import ServerGuard
+    from rke2_acceptance.session.own_gates.lab_log import LabLog
 
 _LIBRARIES: Final = frozenset({__name__.partition(".")[0], "testinfra"})
 _HOST_MODULES: Final = ("testinfra.", "rke2_acceptance.cluster.transport.host")
@@ -68,6 +69,7 @@ class DrillActivity:
 
     is_repeat: bool
     guard: ServerGuard
+    lab_log: LabLog
     refusal: DrillRefusedError | None = None
     context: DrillContext | None = None
     has_confirmed_fault: bool = False
@@ -128,7 +130,7 @@ class DrillActivity:
         if not effects:
             return
         try:
-            with self._guard_lock:
+            with self._guard_lock, self.lab_log.exclude():
                 self.guard.admit_commands(effects)
         except DrillRefusedError as refusal:
             self.refusal = self.refusal or refusal

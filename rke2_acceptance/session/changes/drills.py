@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import platform
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -42,6 +42,7 @@ from rke2_acceptance.session.changes.server_guard import ServerGuard
 from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.live import DrillProgress
+from rke2_acceptance.session.own_gates.lab_log import LabLog
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -139,6 +140,11 @@ class DrillManager:
             self._locks = DrillLocks(run.cluster, run.client, owner)
         return self._locks
 
+    @cached_property
+    def lab_log(self) -> LabLog:
+        """Return the lab's log, from which the measurements during a drill are excluded."""
+        return LabLog(self.run.cluster)
+
     @property
     def has_seen_latch(self) -> bool:
         """Return whether the latch was set when the latest drill was admitted."""
@@ -230,7 +236,7 @@ class DrillManager:
 
     def get_server_guard(self, gate_id: str) -> ServerGuard:
         """Return the guard of a user's drill, which all of its hosts and parameters share."""
-        guard = ServerGuard(self.run.cluster, self.run.client)
+        guard = ServerGuard(self.run.cluster, self.run.client, self.run.add_note)
         return self._server_guards.setdefault(gate_id.partition("[")[0], guard)
 
     def _require_no_open_roll(self) -> None:
@@ -303,6 +309,7 @@ class DrillManager:
             run.write_log(LineKind.DEVIATION, gate=gate_id, deviation=reason)
             run.record_fact("deviation", reason)
 
+        check_disruption = self.lab_log.exclude()(DRILL_HEALTH_CHECKS.check_disruption)
         context = self._context = DrillContext(
             cluster=run.cluster,
             run=run.ledger.run,
@@ -317,7 +324,7 @@ class DrillManager:
             record_deviation=record_deviation,
             record_fact=run.record_fact,
             add_note=run.notes.append,
-            checks=DRILL_HEALTH_CHECKS,
+            checks=replace(DRILL_HEALTH_CHECKS, check_disruption=check_disruption),
             # The one-time drills lead up to a reset of etcd, which cannot be undone.
             accepted=None if run.current and run.current.gate.one_time else self.accepted,
             list_hosts_behind=run.client.bastion.list_hosts_behind,

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Fix,
+    Level,
     format_findings,
+    get_level,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.host.machine import Machines
@@ -26,10 +28,10 @@ from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
 from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+from rke2_acceptance.drills.safety import _KINDS as DISRUPTION_KINDS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.polling import OnWait
@@ -58,15 +60,16 @@ class ServerGuard:
     Attributes:
         warnings: The warnings about the current host's test.
         is_repeat: Whether the current host's test repeats one that has left the latch.
-        protects_quorum: Whether a stop may still be refused. That ends with the test's first stop
-            or its teardown, because any later stop may be a part of the undo.
+        may_be_undoing: Whether the test has stopped a server or is in its teardown. A stop may then
+            be a part of its undo, so only an unsafe killall script is refused.
     """
 
     cluster: Cluster
     client: RemoteClient
+    add_note: Callable[[str], object]
     warnings: list[str] = field(default_factory=list)
     is_repeat: bool = False
-    protects_quorum: bool = True
+    may_be_undoing: bool = False
     _unhealthy: dict[Node, ServerState] = field(default_factory=dict)
     _healthy: dict[Node, ServerState] = field(default_factory=dict)
     _votes: dict[str, bool] = field(default_factory=dict)
@@ -76,7 +79,7 @@ class ServerGuard:
     def measure_before_test(self) -> None:
         """Record which servers are healthy, and which of etcd's members are up."""
         self.warnings = []
-        self.protects_quorum = True
+        self.may_be_undoing = False
         self._old_boot_ids = {}
         states = self._read_states()
         self._votes = Servers(self.cluster, self.client).votes()
@@ -94,27 +97,39 @@ class ServerGuard:
         Raises:
             DrillRefusedError: None of the commands may be sent.
         """
+        servers = [node for node in effects if node in self.cluster.control_planes]
+        stopping = [node for node in servers if _STOPS.intersection(effects[node])]
+        if stopping and not self.may_be_undoing:
+            self._require_quorum_survives(stopping)
         for node, node_effects in effects.items():
             self._check_obstacles(node, node_effects)
-        servers = [node for node in effects if node in self.cluster.control_planes]
-        if stopping := [node for node in servers if _STOPS.intersection(effects[node])]:
-            if self.protects_quorum:
-                self._require_quorum_survives(stopping)
-            self.protects_quorum = False
+        self.may_be_undoing |= bool(stopping)
         for node in servers:
             for effect in effects[node]:
                 self._record_effect(node, effect)
 
     def _check_obstacles(self, node: Node, effects: Sequence[CommandEffect]) -> None:
-        """Refuse an unsafe killall script."""
-        if CommandEffect.KILLALL not in effects:
-            return
-        self.client.clear_cache()
-        try:
-            if findings := DRILL_HEALTH_CHECKS.check_killall(self.cluster, self.client, node):
-                raise DrillRefusedError(format_findings(findings))
-        except InconclusiveError as error:
-            self.warnings.append(f"the killall script of {node.name} was not checked: {error}")
+        """Refuse an unsafe killall script, and add a note about every other obstacle."""
+        # The start rules take time to import, and most runs take no node down.
+        from rke2_acceptance.operations.disruption.assessment import assess
+        from rke2_acceptance.operations.disruption.model import Disruption, Question
+        from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
+
+        policy = POLICIES[Caller.PLAIN_DRILL]
+        if self.may_be_undoing:
+            policy = {Question.KILLALL: policy[Question.KILLALL]}
+        list_hosts_behind = self.client.bastion.list_hosts_behind
+        for kind in dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects))):
+            disruption = Disruption([node], kind, list_hosts_behind=list_hosts_behind)
+            assessment = assess(self.cluster, self.client, disruption, policy)
+            killall = assessment.refusals.get(Question.KILLALL, ())
+            # Broken settings make the script's effect unknown, and a repair must still run.
+            if unsafe := [finding for finding in killall if get_level(finding) is Level.FAIL]:
+                raise DrillRefusedError(format_findings(unsafe))
+            for note in assessment.notes:
+                self.add_note(note)
+            for findings in assessment.refusals.values():
+                self.warnings += (Finding(finding).copy_with(hint="") for finding in findings)
 
     def _require_quorum_survives(self, stopping: Sequence[Node]) -> None:
         """Refuse a stop that costs the quorum only because a member was already down."""

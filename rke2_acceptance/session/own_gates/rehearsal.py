@@ -6,12 +6,10 @@ user's hosts. It also marks the command in its log, where no `except` in the tes
 
 from __future__ import annotations
 
-import json
 import re
 import sys
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
@@ -143,16 +141,13 @@ class _Gaps:
 @contextmanager
 def _collect_unsimulated(config: pytest.Config, gaps: _Gaps) -> Iterator[None]:
     """Add each command in the block that the lab has marked in its log."""
-    path = Path(config.option.inventory).with_name("commands.jsonl")
-    start = path.stat().st_size
+    log = config.stash[RUN].drills.lab_log
+    start = log.size
     try:
         with collect_missing_kinds(gaps.findings):
             yield
     finally:
-        with path.open("rb") as log:
-            log.seek(start)
-            entries = [json.loads(line) for line in log if line.endswith(b"\n")]
-        for entry in entries:
+        for entry in log.read_entries(start):
             if "absent" in entry and is_question(entry):
                 gaps.questions[describe_unsimulated(entry)] = entry["absent"]
             elif "absent" in entry or "unknown" in entry:

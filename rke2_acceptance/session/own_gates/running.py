@@ -123,7 +123,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     activity = run.drill_activity if run else None
     if run is None or activity is None:
         return (yield)
-    activity.guard.protects_quorum = False
+    activity.guard.may_be_undoing = True
     try:
         yield
     except DrillRefusedError as refusal:
@@ -145,7 +145,8 @@ def _wait_for_servers(item: pytest.Item, run: Run, activity: DrillActivity) -> N
         run.live.show_wait(condition, elapsed, limit)
 
     try:
-        activity.guard.wait_for_servers(on_wait)
+        with activity.lab_log.exclude():
+            activity.guard.wait_for_servers(on_wait)
     except (CheckFailedError, InconclusiveError, RunInterruptedError) as error:
         item.stash[_EXIT_ERROR] = error
         # This is a result of the drill. As an error of its teardown, it could never be a FAIL.
@@ -197,7 +198,7 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)
     run.client.clear_cache()
     run.client.pop_evidence()
-    run.drill_activity = DrillActivity(is_repeat, guard)
+    run.drill_activity = DrillActivity(is_repeat, guard, run.drills.lab_log)
     run.client.on_send = run.drill_activity.record_requests
 
 

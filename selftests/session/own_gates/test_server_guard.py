@@ -22,7 +22,7 @@ class FakeServers:
     def __init__(self):
         cluster = runbook_cluster()
         limits = replace(cluster.limits, peer_rejoin=0.0, reboot=0.0, server_stop=0.0)
-        self.guard = server_guard.ServerGuard(replace(cluster, limits=limits), Mock())
+        self.guard = server_guard.ServerGuard(replace(cluster, limits=limits), Mock(), Mock())
         self.down = set()
         self.unreachable = set()
         self.boot_id = "old"
@@ -185,3 +185,34 @@ def test_a_refusal_counts_although_it_is_caught_and_leaves_no_latch(repository, 
     assert reason in output
     assert "UNDO NOT CONFIRMED" not in output
     assert list(repository.verdicts.values()) == ["BLOCKED"] * 3
+
+
+SOUND_DRILLS = """
+from rke2_acceptance.api import CommandDrill, run_drill
+
+phase("sound", "Drills that the cluster survives")
+pytestmark = pytest.mark.drill
+
+@gate("sound.1", on="server-2")
+def test_restart(host):
+    with host.sudo():
+        host.check_output("systemctl restart --no-block rke2-server")
+
+@gate("sound.2")
+def test_stop(cluster, drill_context, watch):
+    drill = CommandDrill(
+        drill_context,
+        cluster.workers[0],
+        fault_command="systemctl stop rke2-agent",
+        undo_command="systemctl start rke2-agent",
+        probe="systemctl is-active rke2-agent",
+    )
+    run_drill(drill, watch)
+"""
+
+
+@pytest.mark.thorough
+def test_a_rehearsal_does_not_blame_a_drill_for_the_queries_that_protect_it(repository):
+    repository.write(SOUND_DRILLS)
+    repository.run("-m", "gate_sound", "--authorize=Ana")
+    assert list(repository.verdicts.values()) == ["PASS", "PASS"]

@@ -148,7 +148,7 @@ names:
   argocd_target_namespace: platform
   argocd_manifest_sha256: e223122b  # the runbook's prefix; docs/gitops.md has all 64 digits
   ceph_secret: csi-rbd-secret  # in kube-system
-  # The host where F2.d runs rbd. The runbook says "on a Ceph host" but names no reachable one.
+  # The host where F2.pre and F2.d run ceph and rbd. The runbook names no reachable Ceph host.
   # Install ceph-common, ceph.conf and a keyring on wetopi-ops01, a node or a host under `proxmox:`,
   # then set:
   # rbd_host: wetopi-ops01

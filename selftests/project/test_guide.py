@@ -32,6 +32,7 @@ from selftests.session.suite import WETOPI, log_lines, suite
 
 GUIDE: Final = ROOT / "docs" / "runbook" / "bringing-up.md"
 PHASES: Final = GUIDE.with_name("phases.md")
+CEPH_GUIDE: Final = GUIDE.with_name("ceph.md")
 REFERENCE_PAGES: Final = sorted(set(PAGES) - {ROOT / "README.md", ROOT / "docs" / "tutorial.md"})
 """The pages whose commands test_installation.py does not run."""
 BUILT_IN_PAGES: Final = sorted(set(PAGES) - {ROOT / "docs" / "own-runbook.md"})
@@ -170,7 +171,7 @@ def test_the_outline_lists_every_phase_in_order():
 
 
 def test_the_guide_shows_every_required_attestation():
-    text = "".join(page.read_text("utf-8") for page in (GUIDE, PHASES))
+    text = "".join(page.read_text("utf-8") for page in (GUIDE, PHASES, CEPH_GUIDE))
     missing = {gate.id for gate in GATES if gate.attested and f'--attest="{gate.id}=' not in text}
     assert missing == {"P4"}, "only P4 is attested through --authorize"
 
@@ -194,7 +195,7 @@ def test_the_guides_snapshot_attestation_is_accepted_without_proxmox_access(tmp_
 def test_the_guide_saves_the_tofu_plan_where_the_inventory_expects_it():
     tofu = load_inventory(Path(WETOPI)).tofu
     assert tofu is not None
-    (line,) = re.findall(r"(?m)^tofu .*? plan .*$", PHASES.read_text("utf-8"))
+    (line,) = re.findall(r"(?m)^tofu .*? plan .*$", CEPH_GUIDE.read_text("utf-8"))
     _, chdir, _, out, *_ = shlex.split(line, comments=True)
     assert tofu.chdir.endswith(f"/{chdir.removeprefix('-chdir=')}")
     assert out == f"-out={tofu.plan}"
@@ -218,6 +219,8 @@ def test_following_the_guide_completes_the_definition_of_done(tmp_path, capsys):
 def list_guide_runs():
     """Return the arguments of each run of gates in the guide, except the one with a fault."""
     text = GUIDE.read_text("utf-8") + PHASES.read_text("utf-8")
+    ceph_steps = re.sub(r"(?m)^#+ .*", "", CEPH_GUIDE.read_text("utf-8"))
+    text = text.replace("## Phase F: Ceph\n", f"## Phase F: Ceph\n{ceph_steps}")
     phases = "".join(re.findall(r"(?ms)^## Phases? \w+[: ].*?(?=^## )", text))
     runs = [
         fill_placeholders(command.argv[1:])

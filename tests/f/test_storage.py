@@ -44,6 +44,7 @@ from ..helpers import (
     assert_csi_rolled_out,
     client,
     describe_ready_pods,
+    exclude_replaced_pods,
     get_ceph_settings,
     record_pod_nodes,
 )
@@ -156,8 +157,7 @@ def test_the_csi_driver_runs(
     @explain_failure(hint=Diagnose(hint))
     def check() -> None:
         listed = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        # An eviction or a reboot leaves a finished pod beside its replacement.
-        pods = [pod for pod in listed if pod.status.phase not in {"Succeeded", "Failed"}] or listed
+        pods = exclude_replaced_pods(listed)
         record_pod_nodes(record, "pods", pods)
         assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
         components = [pod.metadata.labels.get("component") for pod in pods]

@@ -45,7 +45,8 @@ _AGENT_DISCONNECTED: Final = re.compile(
 )
 _READ_AGENT_LOG: Final = (
     f"on a server, as root: {Rke2Paths().data_dir}/bin/kubectl "
-    f"--kubeconfig={Rke2Paths().kubeconfig} -n cattle-system logs -l app=cattle-cluster-agent"
+    f"--kubeconfig={Rke2Paths().kubeconfig} -n cattle-system logs -l app=cattle-cluster-agent "
+    "--tail=200"
 )
 _BYPASS_RANCHER: Final = (
     "Meanwhile, use --ssh, or a context that leads straight to a server, if this lists one:"

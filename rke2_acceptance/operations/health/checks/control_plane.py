@@ -85,7 +85,7 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
             code="H18.no-leader",
             where=name,
             urgency=Urgency.CLUSTER_DOWN,
-            diagnose=(f"kubectl -n kube-system logs -l component={name}",),
+            diagnose=(f"kubectl -n kube-system logs -l component={name} --tail=200",),
             symptom_of=tuple(explanations),
         )
 

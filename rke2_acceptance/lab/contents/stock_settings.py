@@ -28,6 +28,16 @@ STOCK_SETTINGS: Final[dict[str, dict[str, Any]]] = {
         name: {"priority_class": _CLUSTER_CRITICAL, "resources": {"requests": requests}}
         for name, requests in _STATIC_POD_REQUESTS.items()
     },
+    "ceph-csi-rbd-nodeplugin": {"priority_class": _NODE_CRITICAL},
+    "ceph-csi-rbd-provisioner": {
+        "priority_class": _CLUSTER_CRITICAL,
+        "anti_affinity": {
+            "matchExpressions": [
+                {"key": "app", "operator": "In", "values": ["ceph-csi-rbd"]},
+                {"key": "component", "operator": "In", "values": ["provisioner"]},
+            ]
+        },
+    },
     "cilium": {
         "priority_class": _NODE_CRITICAL,
         "anti_affinity": {"matchLabels": {"k8s-app": "cilium"}},

@@ -199,9 +199,12 @@ def _iterate_ceph_csi() -> Iterator[_Workload]:
         image = f"quay.io/cephcsi/cephcsi:v{CEPH_CSI_VERSION}"
         return _build_template(f"ceph-csi-rbd-{component}", labels, image, main, sidecars=sidecars)
 
-    sidecars = "csi-resizer", "csi-snapshotter", "csi-attacher", "csi-rbdplugin"
-    yield _Workload(describe("provisioner", "csi-provisioner", *sidecars), _Placement.UNTAINTED, 3)
-    pod = describe("nodeplugin", "driver-registrar", "csi-rbdplugin", "liveness-prometheus")
+    sidecars = ("csi-provisioner", "csi-resizer", "csi-snapshotter", "csi-attacher")
+    pod = describe(
+        "provisioner", "csi-rbdplugin", *sidecars, "csi-rbdplugin-controller", "liveness-prometheus"
+    )
+    yield _Workload(pod, _Placement.UNTAINTED, 3)
+    pod = describe("nodeplugin", "csi-rbdplugin", "driver-registrar", "liveness-prometheus")
     yield _Workload(replace(pod, host_network=True), _Placement.UNTAINTED)
 
 

@@ -6,7 +6,7 @@ A transcript is a `console` block that follows a comment such as `<!-- transcrip
 Its lines that start with `$ ` are the commands, and everything else in it is generated. The
 commands of a page run in order, and share one new directory for their files and reports. Each must
 exit 0, unless it ends with a remark such as `# exits 1`. The fields of `Settings` are the keys that
-the comment can have.
+the comment can have. `<SHA-256>` stands for the digest that the previous command has printed.
 """
 
 from __future__ import annotations
@@ -61,6 +61,7 @@ class Settings:
         directory: With `checkout`, the commands run in the checkout, where pytest finds the gates.
         setup: A command that runs first and is not shown.
         options: Options that each command gets and that are not shown.
+        scenario: Each run uses the lab with this scenario, whose options are shown nowhere.
         until: Each command is repeated until its output matches this pattern.
         keep: Only the lines that match this pattern are shown.
         omit: The lines that match this pattern are not shown.
@@ -69,6 +70,7 @@ class Settings:
     directory: str = ""
     setup: str = ""
     options: str = ""
+    scenario: str = ""
     until: str = ""
     keep: str = ""
     omit: str = ""
@@ -128,8 +130,11 @@ def _render_transcript(match: re.Match[str], directory: Path) -> str:
     if settings.setup:
         _run(settings.setup, settings, directory)
     parts = [match["start"]]
+    output = ""
     for command in _COMMAND.findall(match["body"]):
-        output = _run_until_done(command, settings, directory)
+        digest = re.search(r"\b[0-9a-f]{64}\b", output)
+        filled = command.replace("<SHA-256>", digest[0]) if digest else command
+        output = _run_until_done(filled, settings, directory)
         parts.append(f"$ {command}\n{shorten(normalize(output, directory), settings)}")
     return "".join(parts) + "```"
 
@@ -151,6 +156,9 @@ def _run(command: str, settings: Settings, directory: Path) -> str:
     if is_in_checkout:
         options += f" -p no:cacheprovider --reports={shlex.quote(str(directory))}/reports"
     program, _, arguments = command.partition(" ")
+    lab_options = f" --lab --scenario={settings.scenario}" if settings.scenario else ""
+    if lab_options and not arguments.startswith(("status", "log ")):
+        arguments = arguments.partition(" # ")[0] + lab_options
     # The caller's inventory and pytest options must not reach the commands.
     variables = {
         name: value
@@ -175,7 +183,7 @@ def _run(command: str, settings: Settings, directory: Path) -> str:
         raise TranscriptError(
             f"`{command}` exited {process.returncode}, expected {expected}:\n{process.stdout}"
         )
-    return process.stdout
+    return process.stdout.replace(lab_options, "")
 
 
 def _rewrite(page: Path) -> None:

@@ -279,13 +279,11 @@ def test_the_readme_says_how_to_repeat_its_transcript():
 @pytest.mark.extended
 def test_the_adoption_with_argo_cd_works_in_an_empty_directory(tmp_path):
     page = (ROOT / "docs" / "runbook" / "adopting.md").read_text("utf-8")
-    adoption, status, *_ = read_steps(page)
-    assert "If Argo CD is installed, add `d2,g`" in page
-    command = adoption.command.replace(" --by=NAME", ",d2,g --by=Ada")
+    (command,) = re.findall(r"(?m)^\$ (rke2-acceptance '--adopt=.*,d2,g=.*)", page)
     shell = Shell(tmp_path / "shell", Path(sys.executable).parent)
 
     assert "G.9 is not adopted" in shell.run(f"{command} --lab")
-    assert "done  phase B, C, F6, E, D, D2" in shell.run(f"{status.command} --lab")
+    assert "done  phase B, E, D, D2" in shell.run("rke2-acceptance status --lab")
 
 
 @pytest.mark.external

@@ -21,6 +21,7 @@ from selftests.records.applylog.log_builder import (
     get_passing_verdict,
     list_record_keys,
 )
+from selftests.session.acceptance.test_acceptance_rules import Site
 
 DIGEST = "ab" * 32
 OUTAGE_DRILL = "pytest --gate=C.6 --authorize=NAME"
@@ -108,6 +109,26 @@ def test_a_deferred_drill_leaves_nothing_for_later():
     assert format_status(story).endswith(
         "F, G (G.9 DEFERRED)\nnothing remains: the Definition of Done is complete"
     )
+
+
+def test_an_accepted_gate_is_neither_done_nor_proposed_again(tmp_path):
+    site = Site(tmp_path)
+    site.measure("F6-3")
+    site.measure("E.0", "another helm")
+    assert site.accept("E.0") == ""
+    status = "\n".join(format_status_lines(site.ledger.read(), AT))
+    assert "ACCEPTED  E.0: FAIL accepted by Ada" in status
+    assert "steps remain" in status
+    assert status.count("E.0") == 1
+
+
+def test_a_gate_that_applies_only_since_an_upgrade_is_due_but_reopens_no_phase():
+    story = LogBuilder()
+    for line in adopt(without=(), stopped="killall", left_out=["E.2"]).lines:
+        if line.fields.get("gate") != "E.2":
+            story.add(line.kind, **line.fields)
+    assert "done  phase 0, B, C, F6, E, D" in format_status(story)
+    assert "due   phase E: E.2\n" in format_status(story)
 
 
 @pytest.mark.thorough

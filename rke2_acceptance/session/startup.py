@@ -66,6 +66,7 @@ def start_run(
     texts = attesting.parse_attest_options(option.attest)
     try:
         run = Run(cluster, target.open_ledger(config), selected, get_operator_name(option.operator))
+        run.adoption = config.stash.get(adopting.ADOPTION, {})
         run.left_out = config.stash.get(LEFT_OUT_GATES, [])
         attesting.require_drills_attestable(
             texts, scope if option.authorize else (), run.ledger.read()
@@ -90,7 +91,6 @@ def start_run(
         gate: attesting.create_statement(gate, text, run.operator) for gate, text in texts.items()
     }
     run.recorder.is_unchanged = bool(option.rke2_scheduled)
-    run.adoption = config.stash.get(adopting.ADOPTION, {})
     if option.adopt:
         run.notes += adopting.describe_remaining_drills(run)
     window = (
@@ -136,6 +136,7 @@ def _record_start(run: Run, report: str | None, fields: dict[str, Any]) -> None:
         "api_servers": list(run.graph.nodes.get(GateScope.API_SERVER.value, ())),
         "discovered": run.cluster.discovered,
         "own_gates": bool(run.cluster.gate_directories),
+        "adopting": [gate_id for gate_id, adopted in run.adoption.items() if adopted.was_done],
         "unmeasurable": [
             gate.id
             for gate in run.graph.gates

@@ -68,3 +68,20 @@ def test_the_printed_commands_lead_from_an_empty_log_to_the_definition_of_done(t
     assert "\ncomplete: " in capsys.readouterr().out
     page = (tmp_path / "lab" / "apply-log.html").read_text("utf-8")
     assert "The Definition of Done is complete" in page
+
+
+@pytest.mark.thorough
+def test_an_adoption_goes_on_after_its_failed_gate_is_accepted(tmp_path):
+    scenario = tmp_path / "another-helm.yaml"
+    scenario.write_text(
+        "name: another helm\nphase: d\n"
+        "replies: [{host: wetopi-ops01, command: helm version, stdout: v4.0.1+g12500dd}]"
+    )
+    target = ("--lab", f"--reports={tmp_path}", f"--scenario={scenario}")
+    assert "STOP  E.0" in suite("--adopt=b,c,f6,e,d=Ada: the runbook", *target).screen
+    accepted = suite("--accept=E.0: reviewed in ticket 41", "--operator=Ada", *target)
+    (command,) = list_commands(accepted.screen)
+    assert command.startswith("pytest '--adopt=e=NAME: ")
+    result = suite(*fill_in(command, accepted.text))
+    assert result.status == 0, result.screen
+    assert list_commands(result.screen)[-1].startswith("pytest -m gate_d ")

@@ -32,9 +32,11 @@ def adopt(site):
 
 def prove_the_outage(site):
     with site.running():
+        earlier_lines = len(site.log.lines)
         refusal = site.run("-m destructive --authorize=Lead")
         assert "backup verify" in refusal.text
-        assert not {"authorization", "step"} & {line.kind.value for line in site.log.lines}
+        kinds = {line.kind.value for line in site.log.lines[earlier_lines:]}
+        assert not {"authorization", "step"} & kinds
         assert site.follow(refusal.screen) == "--gate=C.6 --authorize=Ana"
         assert site.get_to_green() == []
         assert get_outage_row(site).state == "met"

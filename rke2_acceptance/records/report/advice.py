@@ -17,6 +17,7 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.holder import find_logged_difference
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.records.applylog.record import (
+    ACCEPTED_FIELD,
     API_ONLY_FIELD,
     GateRecord,
     LineKind,
@@ -425,6 +426,8 @@ def advise_on_run(run: DueRun, log: LogState) -> Advice:
         unattested=unattested,
         rechecked_ids=run.rechecked_ids,
     )
+    if run.is_adoption:
+        selection = [f"--adopt={run.phase.value.lower()}=NAME: where it is written down"]
     failing = [
         record
         for record in list_open_problems(run.statuses, log)
@@ -476,12 +479,13 @@ def _adjust_if_blocked(advice: Advice, key: str, log: LogState) -> Advice:
 
 
 def _has_changed_since(record: GateRecord, log: LogState) -> bool:
-    """Return whether a later run gave a gate a verdict, cleared the latch or released the lock."""
+    """Return whether a later run gave or accepted a verdict, or removed the latch or the lock."""
     verdicts = [
         (latest.seq or 0, latest.run)
         for latest in log.latest_records.values()
         if latest.verdict.supersedes_earlier
     ]
+    verdicts += ((line.seq, line.run) for line in log.lines if ACCEPTED_FIELD in line.fields)
     unlocked = [(line.seq, line.run) for line in log.lines if line.kind is LineKind.LATCH]
     return any(seq > (record.seq or 0) and run != record.run for seq, run in verdicts + unlocked)
 

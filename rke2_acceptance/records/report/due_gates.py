@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.records.applylog.record import LineKind, parse_name_set
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, waits_for_restore
 
 if TYPE_CHECKING:
@@ -29,6 +30,7 @@ class DueRun:
         later_drills: The phase's open drills, which the command must leave out.
         rechecked_ids: The gates that have passed, and that the command runs again.
         continues_phase: Whether it is a later stage of a phase that the operator has begun.
+        is_adoption: Whether the command adopts the phase.
     """
 
     statuses: Sequence[GateStatus]
@@ -37,6 +39,7 @@ class DueRun:
     later_drills: Sequence[Gate] = ()
     rechecked_ids: tuple[str, ...] = ()
     continues_phase: bool = False
+    is_adoption: bool = False
 
     @property
     def phase(self) -> Step:
@@ -58,10 +61,15 @@ def list_due_runs(statuses: Sequence[GateStatus], log: LogState) -> list[DueRun]
     after_restore = [status for status in runnable if waits_for_restore(status, log)]
     due = _list_open_statuses(runnable, graph)
     due = [status for status in due if status not in after_restore]
+    unadopted_ids = _list_unadopted_gates(log)
     runs: list[DueRun] = []
     for phase in graph.steps:
         in_phase = [status for status in statuses if status.gate.phase is phase]
-        if due_in_phase := [status for status in due if status.gate.phase is phase]:
+        due_in_phase = [status for status in due if status.gate.phase is phase]
+        if adoption := _resume_adoption(due_in_phase, unadopted_ids):
+            runs.append(adoption)
+            due_in_phase = [status for status in due_in_phase if status not in adoption.statuses]
+        if due_in_phase:
             runs += _split_phase(due_in_phase, in_phase, graph, log)
         runs += _list_adopted_drills(phase, runnable, statuses, graph)
     is_restore_due = any(status.gate.id == graph.rules.restore_gate for status in due)
@@ -94,6 +102,28 @@ def _list_open_statuses(statuses: Sequence[GateStatus], graph: TaskGraph) -> lis
     return [
         status for status in due if not (status.misses_new_nodes and status.gate.id in repeated_ids)
     ]
+
+
+def _list_unadopted_gates(log: LogState) -> set[str]:
+    """Return the gates that an adoption was to attest, and that have never had a verdict."""
+    starts = (line for line in log.lines if line.kind is LineKind.RUN_START)
+    named = {gate_id for line in starts for gate_id in parse_name_set(line.fields.get("adopting"))}
+    records = (*log.historical.records.values(), *log.historical.invalidated.values())
+    return named.difference(record.gate for record in records)
+
+
+def _resume_adoption(due: Sequence[GateStatus], unadopted_ids: set[str]) -> DueRun | None:
+    """Return the run that adopts a phase which an earlier adoption did not reach, or else None."""
+    if unadopted_ids.isdisjoint(status.gate.id for status in due):
+        return None
+    adopted = [
+        status for status in due if status.gate.adoptable or not status.gate.needs_authorization
+    ]
+    # An adoption does not supply these attestations, so the ordinary steps must ask for them.
+    if any(status.gate.attested and not status.gate.adoptable for status in adopted):
+        return None
+    instruction = "finish the adoption: name who vouches for this phase, and where it is recorded"
+    return DueRun(adopted, (instruction,), is_adoption=True)
 
 
 def _split_phase(
@@ -188,11 +218,15 @@ def _sort_by_urgency(runs: Sequence[DueRun], graph: TaskGraph, log: LogState) ->
             last_recheck = max(last_recheck, run.phase.position)
 
     def get_position(run: DueRun) -> tuple[float, bool]:
+        """Return a phase's position, and whether the run comes after that phase's own runs."""
         verdicts = set(map(_get_verdict, run.statuses))
         if not graph.rules.can_block(run.phase, has_workers=has_workers):
             comes_last = verdicts == {Verdict.UNKNOWN}
         elif all(status.gate.drill and status.is_satisfied for status in run.statuses):
             comes_last = Verdict.ATTESTED not in verdicts
+        elif run.is_adoption and (previous := graph.procedure.previous_steps.get(run.phase)):
+            # It follows the phase for which it waits, which may not be the one just before it.
+            return previous.position, True
         elif restore_gate and waits_for_restore(run.statuses[0], log):
             return graph.get_gate(restore_gate).phase.position, True
         else:

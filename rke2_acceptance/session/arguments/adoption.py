@@ -40,6 +40,11 @@ class AdoptedGate:
     statement: Attestation
     details: dict[str, str]
 
+    @property
+    def was_done(self) -> bool:
+        """Return False if the person has stated that the step was not done."""
+        return self.details["result"] != NOT_DONE
+
 
 def parse_adopt_options(
     arguments: Sequence[str], details_file: str | None

@@ -89,6 +89,14 @@ def test_worker_drills_that_were_adopted_as_not_done_come_last():
     assert list_steps(story)[-1].step == "pytest --gate=W-1,W-2 --authorize=NAME"
 
 
+def test_an_adoption_that_was_stopped_is_finished_instead_of_installing_again():
+    story = adopt(without=[Phase.G], stopped="killall", adopting=["C.5", "G.3"])
+    assert [step.step for step in list_steps(story)] == [
+        "pytest '--adopt=g=NAME: where it is written down'",
+        "pytest --gate=G.9 --authorize=NAME",
+    ]
+
+
 def test_nothing_is_listed_after_a_failed_drill():
     story = adopt().decide("W-1", "FAIL").decide("B.3", "FAIL")
     assert [step.step for step in list_steps(story)] == ["pytest --gate=B.3"]

@@ -310,6 +310,10 @@ class Screen:
             prefix = f"{nodes}: " if worst_count < len(records) else ""
             lines = [shorten(margin + prefix + reason, get_terminal_width())]
         warnings = as_list(worst.facts.get("remarks"))
+        if (gate := self._runnable_gates.get(worst.key)) and gate.drill:
+            # The last host's warnings come first, because they describe what the drill has left.
+            remarks = (as_list(record.facts.get("remarks")) for record in reversed(records))
+            warnings = list(dict.fromkeys(str(text) for texts in remarks for text in texts))
         for warning in warnings if self._is_unabridged else layout.limit_rows(warnings, 3):
             lines += layout.wrap_text("    warning  ", to_single_line(str(warning)))
         self._row_buffer.add_gate_row(worst, lines)

@@ -436,14 +436,14 @@ def _describe_freeze() -> Iterator[tuple[str, str]]:
         "starting",
         (
             f"A server refuses to start while {SEAL_DIR} contains a file named sealed-* or "
-            "reset-*. The lead removes that file when the server should start."
+            "reset-*. Do not remove that file by hand."
         ),
     )
     yield (
         "restoring",
         (
-            f"`{COMMAND_NAME} restore status` shows the servers as they are now. For option 2, "
-            f"`{COMMAND_NAME} restore before --help` shows how to begin a gated restore."
+            f"`{COMMAND_NAME} restore status` shows the servers as they are now, and prints each "
+            "command of options 1 and 2 once it is safe."
         ),
     )
     yield "afterwards", f"{COMMAND_NAME} --clear-latch='NAME: which option recovered the cluster'"

@@ -43,12 +43,13 @@ _HELP_OF_SHARED_OPTIONS: Final = {
 
 def describe(step: str | None) -> Help:
     """Return the help of one step, or of the whole command."""
-    shared = ("--format",) if step == "status" else ("--authorize", "--window")
+    shared = ("--format", "--authorize") if step == "status" else ("--authorize", "--window")
     own = (*OPTIONS_BY_STEP[step], *shared) if step else ()
     options = select_options(*own, *_TARGET_OPTIONS, *(SUDO_OPTIONS if step else ()))
     for name in options.keys() & _HELP_OF_SHARED_OPTIONS.keys():
         options[name] = options[name] | {"help": _HELP_OF_SHARED_OPTIONS[name]}
     if step == "status":
+        options["--authorize"] |= {"help": "the lead who chooses a normal start after a FREEZE"}
         options["--print-schema"] = {"action": "store_true", "help": "print the JSON Schema"}
     return Help(f"restore {step or 'STEP'} [OPTIONS]", _DESCRIPTION, options, steps=RESTORE_STEPS)
 

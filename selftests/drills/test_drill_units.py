@@ -182,3 +182,10 @@ def test_a_unit_without_a_known_status_is_judged_by_its_state():
 def test_the_advice_about_a_leftover_unit_fits_its_state(line, advice):
     (finding,) = check_no_leftover_units(parse_leftover_units(line), wetopi().node("rke-cp01"))
     assert finding.hint.startswith(advice)
+
+
+def test_a_leftover_service_is_stopped_together_with_its_timer():
+    listing = "rke2-undo-a.service loaded inactive dead\nrke2-undo-a.timer loaded active elapsed"
+    findings = check_no_leftover_units(parse_leftover_units(listing), wetopi().node("rke-cp01"))
+    command = "on rke-cp01: sudo systemctl stop rke2-undo-a.timer rke2-undo-a.service"
+    assert {finding.hint for finding in findings} == {command}

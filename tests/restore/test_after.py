@@ -103,5 +103,8 @@ def test_workloads(restore: RestoreContext) -> None:
         within=restore.limits.roll_recovery if may_wait else 0.0,
     )
     restore.record_observed(
-        "The health checks of nodes, pods, leaders, volumes, controllers and DNS found no failure."
+        "Every node is registered. Nothing else was checked, because Cilium is not installed yet."
+        if restore.attempt.is_before_cni
+        else "The health checks of nodes, pods, leaders, volumes, controllers and DNS found no "
+        "failure."
     )

@@ -22,7 +22,8 @@ from rke2_acceptance.cluster.queries.milestones import GUARDING
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.restore_drill.reset import NODE_STATE_DIR, read_reset_functions
+from rke2_acceptance.components.nodes.restore_guard import SEAL_DIR as SEAL_DIR  # noqa: PLC0414
+from rke2_acceptance.components.restore_drill.reset import read_reset_functions
 from rke2_acceptance.drills.step import Step, build_display_fields
 from rke2_acceptance.drills.undo import Undo
 
@@ -32,7 +33,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.recovery import Recovery
 
-SEAL_DIR: Final = f"{NODE_STATE_DIR}/seal"
+RESTORE_GATE: Final = "F6-3"
+"""The gate whose id is in the names of the units that `seal.sh` removes."""
 SEAL_SCRIPT: Final = f"{SEAL_DIR}/seal.sh"
 REFUSED_STATUSES: Final = frozenset({75, 77})
 _STATE_FILE_NAME: Final = re.compile(

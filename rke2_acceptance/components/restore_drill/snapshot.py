@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.context import DrillContext
 
 _MARKER_NAME = re.compile(r"rke2-acceptance-marker-[12]-[a-z0-9-]+")
+_LISTED_MARKER = re.compile(r"(?m)^configmap/rke2-acceptance-marker-[12]-([a-z0-9-]{1,100})$")
 _RUN_ID = re.compile(r"[A-Za-z0-9-]{1,100}")
 _KUBECTL = f"{KUBECTL} -n default"
 
@@ -143,6 +144,12 @@ class Markers(Observer):
         ):
             return None
         return parse_stdout(require_success(output), parse_marker)
+
+    @query
+    def runs(self, node: Node) -> Query[list[str]]:
+        """Return the ids of the runs that have left a marker, in lower case."""
+        result = yield _build_kubectl_command(self.cluster, node, "get configmaps -o name")
+        return sorted(set(_LISTED_MARKER.findall(require_success(result).text)))
 
 
 def check_taken_after_marker(snapshot: SnapshotName, marker: Marker) -> Findings:

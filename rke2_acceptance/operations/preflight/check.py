@@ -16,6 +16,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.cilium.lan import HUBBLE_PORT, build_cilium_config_request
 from rke2_acceptance.components.etcd.etcd import Etcd
+from rke2_acceptance.components.nodes.rebuilt_host import advise_on_rebuilt_host
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.components.nodes.start_rules.host_rules import check_host
@@ -162,7 +163,8 @@ class Preflight:
             needed |= {node.name for node in self._ctx.cluster.control_planes}
         for name, result in self._results.items():
             if isinstance(result, Unknown) and name in needed:
-                yield from (_locate(finding, name) for finding in list_findings(result))
+                for finding in list_findings(result):
+                    yield _locate(advise_on_rebuilt_host(self._ctx.cluster, name, finding), name)
             elif isinstance(result, Unknown):
                 self._skip("the paths", name, "this peer could not be read")
 

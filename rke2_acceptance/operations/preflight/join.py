@@ -271,18 +271,19 @@ def check_name_is_free(cluster: Cluster, machine: Machine) -> Generator[Any, Any
     removal = (
         f"delete node {name}" if node else f"-n kube-system delete secret {name}.node-password.rke2"
     )
+    advice = f"Set another `node-name` in {machine.startup.locate('node-name')}."
+    condition = "Or, only if the old machine is gone for good"
+    if node and str(machine.address) in node.internal_addresses:
+        advice = (
+            "That Node has this host's address, so the host was probably rebuilt. Keep its name."
+        )
+        condition = "Only if the old machine is gone for good"
     yield Finding(
         observed,
         code="name-taken",
         fix=(
-            Fix(
-                f"Set another `node-name` in {machine.startup.locate('node-name')}.",
-                Effect.HARMLESS,
-            ),
-            Fix(
-                f"Or, only if the old machine is gone for good: kubectl {removal}",
-                Effect.CHANGES_ETCD,
-            ),
+            Fix(advice, Effect.HARMLESS),
+            Fix(f"{condition}: kubectl {removal}", Effect.CHANGES_ETCD),
         ),
         # Settings that are still to be written may have `node-name`.
         level=Level.FAIL if machine.has_settings else Level.WARN,

@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.host.units import Units, parse_start_time
 from rke2_acceptance.cluster.queries.kube.lists import get_pods
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.objects import parse_response
 from rke2_acceptance.cluster.queries.prefetch import prefetch
 from rke2_acceptance.cluster.queries.requests import KubeGet
@@ -59,8 +60,11 @@ _RUN_NEXT: Final = "`rke2-acceptance restore next` prints what is left to do"
 
 
 def get_running_cluster(ctx: RestoreContext) -> Cluster:
-    """Return the cluster without the nodes that are declared off."""
-    return leave_out_nodes(ctx.cluster, ctx.attempt.off, "")
+    """Return the cluster without the nodes that are declared off, or have never joined."""
+    unjoined = ctx.observation.unjoined_agents
+    nodes = tuple(node for node in ctx.cluster.nodes if node.name not in unjoined)
+    cluster = ctx.without_unapplied_kubeconfig(replace(ctx.cluster, nodes=nodes))
+    return leave_out_nodes(cluster, ctx.attempt.off, "")
 
 
 def check_steps_finished(ctx: RestoreContext) -> Iterator[Finding]:
@@ -125,7 +129,7 @@ def check_one_etcd_cluster(ctx: RestoreContext) -> Iterator[Finding]:
 def check_endpoint_serves_snapshot(ctx: RestoreContext) -> Iterator[str]:
     """Yield findings unless the endpoint and every API server have the snapshot's identity."""
     cluster = get_running_cluster(ctx)
-    if ctx.attempt.off:
+    if ctx.attempt.off or ctx.attempt.is_before_cni:
         # Neither the credentials nor the tunnels may come from a node that is off.
         ctx.run.client.extend(cluster.with_skipped_nodes)
     yield from check_api_ready(Api(cluster, ctx.client).readyz_through_vip(), cluster)
@@ -266,7 +270,12 @@ def complete_attempt(ctx: RestoreContext) -> None:
     if attempt.restart_round or not attempt.version:
         notes.append("Restart operators, CSI controllers and GitOps, whose caches may be stale.")
         notes += _list_remaining_restarts(ctx)
-    notes.append("Run `rke2-acceptance network`, which tries a new pod and Service on every node.")
+    if attempt.is_before_cni:
+        notes.append("Cilium is not installed yet, so readiness, pods and DNS are not checked.")
+    else:
+        notes.append(
+            "Run `rke2-acceptance network`, which tries a new pod and Service on every node."
+        )
     if ctx.observation.list_marked(attempt.id, "token-set"):
         notes.append(
             f"Put the snapshot's token into your settings, and remove {scripts.TOKEN_DROP_IN}."
@@ -277,6 +286,8 @@ def complete_attempt(ctx: RestoreContext) -> None:
     ctx.show("note", notes)
     ctx.show("kept", conditions.list_preserved_data(attempt, ctx.observation))
     show_private_files(ctx)
+    if any(state.has_drill_guard for state in ctx.observation.servers):
+        ctx.show("next", ["to end the restore drill's FREEZE:", ctx.run.format_command("status")])
 
 
 def list_lost_registration_addresses(ctx: RestoreContext) -> Iterator[str]:
@@ -313,6 +324,12 @@ def _list_remaining_restarts(ctx: RestoreContext) -> Iterator[str]:
 
 def check_workloads(ctx: RestoreContext) -> Iterator[Finding]:
     """Yield the failures of health's checks of nodes and workloads, without a grace period."""
+    if ctx.attempt.is_before_cni:
+        # Without a CNI, no node is Ready and no pod of the pod network starts.
+        registered = ctx.query(Nodes).via_api().names
+        for name in sorted(ctx.observation.nodes.keys() - registered):
+            yield Finding("has no Node in the restored cluster", where=name)
+        return
     cluster = get_running_cluster(ctx).with_skipped_nodes
     cluster = replace(cluster, limits=replace(cluster.limits, transition=0.0))
     checks = registry.list_speculative_checks(cluster, _WORKLOAD_CHECKS)

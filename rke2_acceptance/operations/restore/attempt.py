@@ -58,6 +58,8 @@ class Attempt(msgspec.Struct, kw_only=True):
         outdated_hashes: The short hashes of the servers' tokens that do not open the snapshot.
         plans: The names of the Plans that would upgrade the nodes again after a rollback.
         removed_nodes: The snapshot's Nodes that were deleted after it was taken.
+        agents_without_node: The inventory's agents for which the snapshot has no Node.
+        is_before_cni: Whether the snapshot is from before the runbook's installation of Cilium.
         off: For each node that is declared off, who has said so and why.
         destroyed: The same for those of them that are attested as destroyed.
         accepted: The same for each risk that was accepted.
@@ -109,6 +111,8 @@ class Attempt(msgspec.Struct, kw_only=True):
     outdated_hashes: tuple[str, ...] = ()
     plans: tuple[str, ...] = ()
     removed_nodes: tuple[str, ...] = ()
+    agents_without_node: tuple[str, ...] = ()
+    is_before_cni: bool = False
     began_by: str = ""
     authorized_by: str = ""
     authorized_until: datetime | None = None

@@ -465,7 +465,11 @@ def _describe_unfinished(attempt_id: str, record: AttemptRecord | None) -> Findi
     """Return the finding about another restore, which is a drill if there is no record."""
     decision = _format_replacement_hint(attempt_id)
     if record is None:
-        return Finding(f"the restore drill {attempt_id} has not finished", hint=decision)
+        hint = (
+            "`rke2-acceptance restore status` shows the ways out of a FREEZE\n"
+            "restore again only after a normal start has succeeded or a rollback was decided\n"
+        )
+        return Finding(f"the restore drill {attempt_id} has not finished", hint=hint + decision)
     return Finding(
         f"the restore {attempt_id} has not finished",
         details=[f"it restores the SHA-256 {record.digest} on {record.server} {record.version}"],

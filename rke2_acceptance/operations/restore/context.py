@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.context import Check
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
     from rke2_acceptance.components.backup.contents import Contents
@@ -72,6 +74,7 @@ class RestoreRun:
     Attributes:
         write_log: Appends a line of a kind, with fields, to the apply log.
         format_command: Returns the command line of a step, for the same cluster.
+        format_gate_command: The same for the options of a run of gates.
         download_directory: Where a snapshot that is only on a host is to be copied.
         attempt: The stored attempt, or during `before` the one that its gates are filling in.
         taken_over_id: The open restore whose decisions `before` has adopted.
@@ -100,6 +103,7 @@ class RestoreRun:
     rejoined: set[str] = field(default_factory=set)
     has_checked_sightings: bool = False
     roll_digest: str = ""
+    format_gate_command: Callable[[Iterable[str]], str] = shlex.join
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +158,13 @@ class RestoreContext(Context):
             self._withdraw_declarations()
             return self.observe()
         return observation
+
+    def without_unapplied_kubeconfig(self, cluster: Cluster) -> Cluster:
+        """Return the cluster without the admin host's kubeconfig, if that is not due yet."""
+        if not self.attempt.is_before_cni:
+            return cluster
+        operations = {key: path for key, path in cluster.operations.items() if key != "kubeconfig"}
+        return replace(cluster, operations=operations)
 
     def require_unless_accepted(self, *checks: Check | Iterable[str]) -> None:
         """Raise like `require`, but let the restore go on if an operator accepts this gate.

@@ -108,7 +108,7 @@ def describe_lost_pods(ctx: RestoreContext) -> list[str]:
         lines.append("Without the API, hostPath and local-path volumes are not recognized.")
     elif by_node:
         lines.append(f"Every pod on {format_first_names(by_node, _MAX_NODES)} is in the snapshot.")
-    accounted_for = {*by_node, *ctx.attempt.off}
+    accounted_for = {*by_node, *ctx.attempt.off, *ctx.observation.unjoined_agents}
     if unlisted := [node.name for node in ctx.cluster.nodes if node.name not in accounted_for]:
         lines.append(
             f"The pods on {format_first_names(unlisted, _MAX_NODES)} cannot be listed. "

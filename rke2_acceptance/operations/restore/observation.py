@@ -9,9 +9,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rke2_acceptance.cluster.inventory.edits import format_machine_id_removal
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.model import parse_object
@@ -32,6 +31,7 @@ from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
 from rke2_acceptance.components.nodes.killall import Killall
 from rke2_acceptance.components.nodes.path_lookup import query_paths
 from rke2_acceptance.components.nodes.private_files import PrivateFiles, build_root_request
+from rke2_acceptance.components.nodes.rebuilt_host import advise_on_rebuilt_host
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import reveal_value
 from rke2_acceptance.components.nodes.start_rules.node_password import PASSWORD_PATH, matches_hash
@@ -87,6 +87,7 @@ class RestoreObserver(Observer):
         }
         answering = yield from self._probe_off_servers(attempt, list(nodes.values()))
         observation = Observation(now, nodes, unreachable, answering, unreachable_agents=agents)
+        observation = observation.without_unjoined_agents(attempt)
         has_started = any({"reset", "started"} <= state.markers for state in nodes.values())
         if answering and (has_started or (attempt.has_reset and attempt.server in answering)):
             observation = yield from self._read_off_servers(attempt, observation)
@@ -129,6 +130,13 @@ class RestoreObserver(Observer):
         result = yield replace(request, secret=True)
         return parse_stdout(require_success(result), parse_response, quote=False)
 
+    @query
+    def reset_output(self, server: Node, path: str) -> Query[str]:
+        """Return the end of the file to which a reset has logged, or "" if there is none."""
+        script = f"[ ! -e {path} ] || tail -c {MAX_OUTPUT_BYTES} {path}"
+        result = yield build_root_request(self.cluster, server, script)
+        return require_success(result).stdout.decode(errors="replace")
+
     def _read_off_servers(self, attempt: Attempt, observation: Observation) -> Query[Observation]:
         """Add the servers that are declared off but answer, because they may have rejoined."""
         results = yield {
@@ -147,10 +155,8 @@ class RestoreObserver(Observer):
                 continue
             reasons[name] = result.reason
             cause = split_into_findings(result.reason)[0]
-            if cause.code == FindingCode.OTHER_MACHINE and not self.cluster.discovered:
-                command = format_machine_id_removal(self.cluster.source.absolute(), name)
-                advice = f"if you are sure that this host is the new {name}, remove its machine_id:"
-                reasons[name] = cause.copy_with(hint=Fix(f"{advice}\n{command}"))
+            if cause.code == FindingCode.OTHER_MACHINE:
+                reasons[name] = advise_on_rebuilt_host(self.cluster, name, cause)
         return reasons
 
     def _read_node(self, node: Node, attempt: Attempt) -> Query[NodeState]:
@@ -256,11 +262,8 @@ class RestoreObserver(Observer):
         if server.running_reset or server.is_busy:
             return None
         path = f"{scripts.STATE_DIR}/{server.record.id}/reset.log"
-        script = f"[ ! -e {path} ] || tail -c {MAX_OUTPUT_BYTES} {path}"
-        result = yield build_root_request(self.cluster, server.node, script)
-        return evaluate_reset_output(
-            server, require_success(result).stdout.decode(errors="replace")
-        )
+        output = yield from self.reset_output.subquery(server.node, path)
+        return evaluate_reset_output(server, output)
 
     def _read_objects(
         self, server: NodeState, attempt: Attempt, observation: Observation

@@ -46,8 +46,11 @@ if [ "$UNIT" = rke2-server.service ]; then
                 $(grep -so '"is_over":true' "$STATE_DIR/$NAME/shared.json" | cut -d '"' -f 2)
         fi
     done
-    ls "$SEAL_DIR" 2>/dev/null | grep -E "^(sealed|reset|restored)-" | label drill
+    ls "$SEAL_DIR" 2>/dev/null | label drill
+    stat -c "seal-time %Y" "$SEAL_DIR" 2>/dev/null
     stat -c "database-time %Y" "$SERVER_DIR/db/etcd/name" 2>/dev/null
     printf "members %s\n" "$(list_members)"
+else
+    ls "$DATA_DIR/agent" 2>/dev/null | grep "kubelet[.]crt$" | label kubelet-certificate
 fi
 echo "end yes"

@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.backup.member_database import RecordedMember
 from rke2_acceptance.components.etcd.etcd import Member, find_member_nodes
+from rke2_acceptance.components.nodes.restore_guard import DRILL_GUARD_FILE, parse_drill_marks
 from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE
 from rke2_acceptance.operations.restore import scripts
 from rke2_acceptance.operations.restore.attempt import Attempt
@@ -61,6 +62,7 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
     is_guard_loaded = RESTORE_GUARD_FILE in " ".join(lines["drop-ins"])
     rows = re.findall(r"(?m)^([0-9]{1,12}) (.+)$", "\n".join(lines["marker"]))
     marker_times = {name: int(seconds) for seconds, name in rows}
+    marks = parse_drill_marks("\n".join(lines["drill"]))
     return NodeState(
         node,
         machine=lines["machine"][0],
@@ -81,7 +83,11 @@ def parse_node_state(cluster: Cluster, node: Node, text: str) -> NodeState:
         volumes=get_all("volume"),
         files=frozenset(lines["path"]),
         preserved=get_all("preserved"),
-        drill_markers=tuple(re.findall(r"(?am)^[\w-]+$", "\n".join(lines["drill"]))),
+        drill_markers=tuple(f"{mark.state}-{mark.run}" for mark in marks if mark.is_used),
+        unsealed_runs=tuple(mark.run for mark in marks if not mark.is_used),
+        has_drill_guard=DRILL_GUARD_FILE in lines["drop-in-file"],
+        seal_age=now - get_number("seal-time", now),
+        has_kubelet_certificate=bool(lines["kubelet-certificate"]),
         saved_digest="".join(lines["saved"]),
         uploaded_digest="".join(lines["uploaded"]),
         running_reset=get_text("running-reset"),

@@ -8,9 +8,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, require_no_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import format_age, quote_argument, sanitize
+from rke2_acceptance.common.messages.text import (
+    format_age,
+    format_first_names,
+    quote_argument,
+    sanitize,
+)
 from rke2_acceptance.components.backup.bootstrap import SERVER_CA_PATH
 from rke2_acceptance.components.backup.losses import find_losses
 from rke2_acceptance.components.backup.saved_token import read_saved_token
@@ -59,9 +65,28 @@ def _check_file(ctx: RestoreContext, path: Path, token: SavedToken) -> Iterator[
     if ctx.run.roll_digest not in {"", verification.digest.stored_sha256}:
         yield Finding(f"{path} is not the file that the roll has verified")
     _describe_in_attempt(ctx, path.absolute(), token)
+    _leave_out_unapplied_phases(ctx)
     taken_at = ctx.contents.taken_at
     date = f"{taken_at:%Y-%m-%d %H:%M}Z, {format_age(ctx.now - taken_at)} ago" if taken_at else ""
     ctx.show("file", [f"{path.name}, taken {date or 'at an unknown time'}"])
+
+
+def _leave_out_unapplied_phases(ctx: RestoreContext) -> None:
+    """Record which agents the snapshot lacks, and whether its cluster had a CNI yet."""
+    attempt = ctx.attempt
+    contents = ctx.contents
+    attempt.agents_without_node = tuple(
+        node.name for node in ctx.cluster.workers if node.name not in contents.nodes
+    )
+    ctx.run.observation = ctx.observation.without_unjoined_agents(attempt)
+    if names := ctx.observation.unjoined_agents:
+        agents = format_first_names(names, 8)
+        ctx.show("note", [f"These agents have never joined, and are left alone: {agents}."])
+    # Any installation of Cilium leaves objects with its name, even if its DaemonSet is gone.
+    has_cilium = any("cilium" in key for key in contents.keys)
+    attempt.is_before_cni = ctx.cluster.has(Part.RUNBOOK_SITE) and not has_cilium
+    if attempt.is_before_cni:
+        ctx.run.client.extend(ctx.without_unapplied_kubeconfig(ctx.cluster))
 
 
 def _describe_in_attempt(ctx: RestoreContext, path: Path, token: SavedToken) -> None:

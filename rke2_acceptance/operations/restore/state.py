@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
@@ -123,6 +123,10 @@ class NodeState:
         files: Which of a few paths below the `server` directory exist.
         preserved: The databases that were moved aside, by whatever means.
         drill_markers: The markers of a restore drill that has not finished.
+        unsealed_runs: The runs of that drill whose mark on this server is unused.
+        has_drill_guard: Whether the server has that drill's drop-in.
+        seal_age: The seconds since a mark of that drill was changed, as its start does.
+        has_kubelet_certificate: Whether an agent has one, which it gets when it first joins.
         database_age: The seconds since RKE2 named the etcd member, when it created the database.
         reset_age: The seconds since the reset began.
         started_at: When the printed start was run, in seconds on the node's clock.
@@ -154,6 +158,10 @@ class NodeState:
     files: frozenset[str] = frozenset()
     preserved: tuple[str, ...] = ()
     drill_markers: tuple[str, ...] = ()
+    unsealed_runs: tuple[str, ...] = ()
+    has_drill_guard: bool = False
+    seal_age: int = 0
+    has_kubelet_certificate: bool = False
     bootstrap_digests: Mapping[str, str] = field(default_factory=dict, repr=False)
     saved_digest: str = ""
     uploaded_digest: str = ""
@@ -272,6 +280,7 @@ class Observation:
         nodes: The nodes that have answered and are not declared off, by name.
         unreachable: For each node whose state is not known, the reason.
         unreachable_agents: The same for the agents, if the restore can go on without them.
+        unjoined_agents: The agents that have never joined, and that the restore leaves alone.
         registration: For each waiting agent, the registration addresses that answer it.
         answering: For each server that is declared off but answers, who has reached it.
         off_servers: The states of those servers. They are read once a restored etcd has started.
@@ -298,6 +307,18 @@ class Observation:
     off_servers: Mapping[str, NodeState] = field(default_factory=dict)
     unreadable_off_servers: Mapping[str, str] = field(default_factory=dict)
     recorded_members: tuple[EtcdMember, ...] = ()
+    unjoined_agents: tuple[str, ...] = ()
+
+    def without_unjoined_agents(self, attempt: Attempt) -> Observation:
+        """Return the observation without the agents that a start would add to the cluster."""
+        unjoined = [
+            name
+            for name, state in self.nodes.items()
+            if name in attempt.agents_without_node and not state.has_open_attempt
+            if state.is_unit_stopped and not state.has_kubelet_certificate
+        ]
+        nodes = {name: state for name, state in self.nodes.items() if name not in unjoined}
+        return replace(self, nodes=nodes, unjoined_agents=(*self.unjoined_agents, *unjoined))
 
     @property
     def servers(self) -> list[NodeState]:

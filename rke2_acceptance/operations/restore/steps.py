@@ -15,6 +15,7 @@ from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.operations.restore import (
     conditions,
     failures,
+    freeze_status,
     members,
     overwrite,
     sightings,
@@ -337,6 +338,7 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
     ctx.show("agents", (f"{format_first_names(agents[text], 5)}: {text}" for text in agents))
     stored = ctx.run.workspace.load() or Attempt()
     decision: Decision | None = None
+    obstacles: tuple[str, ...] = ()
     if observation.list_marked(attempt.id, "cancelled"):
         ctx.conclude(f"Restore {attempt.id} is being abandoned.")
         ctx.show("next", [ctx.run.format_command("abandon")])
@@ -353,13 +355,13 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
         ctx.show("next", [ctx.run.format_command("next")])
     elif attempt.id:
         show_takeover(ctx)
-    elif any(state.drill_markers for state in observation.servers):
-        ctx.conclude("A restore drill has not finished. See `rke2-acceptance explain FREEZE`.")
+    elif freeze_status.has_unfinished_drill(ctx):
+        obstacles = freeze_status.show_way_out(ctx)
     else:
         ctx.conclude("No restore is open.")
     record_summary(ctx, decision)
     show_exits(ctx)
-    findings = list(_check_nodes_for_status(ctx))
+    findings = [*map(Finding, obstacles), *_check_nodes_for_status(ctx)]
     if findings:
         # The findings take the place of the headline.
         ctx.show("note", [ctx.facts[HEADLINE]])

@@ -110,6 +110,8 @@ def _summarize_node(node: Node, attempt: Attempt, observation: Observation) -> N
     if state is None:
         if node.name in attempt.off and node.name not in observation.answering:
             summary.state = "off"
+        elif node.name in observation.unjoined_agents:
+            summary.state = "observed"
         return summary
     summary.state = "observed"
     summary.version = state.version or None

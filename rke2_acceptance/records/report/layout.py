@@ -31,7 +31,9 @@ _WIDE_LABELS: Final = frozenset(
 # A line for known_hosts, or the command that appends one.
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")
 # A command that a restore prints.
-_SSH_COMMAND = re.compile(r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*|(ba)?sh .*\.sh'?")
+_SSH_COMMAND = re.compile(
+    r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*|(ba)?sh .*\.sh'?|(sudo )?/bin/sh \S+\.sh \S+ \S+"
+)
 _SCENARIO_ENTRY = re.compile(r"- \{.*\}")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
 _WORD = re.compile(r"(?:`[^`]{1,2000}`|\S)+")

@@ -11,6 +11,7 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
 from rke2_acceptance.components.secrets.cleanup_stop import (
     STOP_FILE_PREFIX,
     CleanupStopEvent,
@@ -27,10 +28,9 @@ from rke2_acceptance.records.applylog.state.drills import (
 )
 from rke2_acceptance.records.report.advice import add_target_options, parse_target_options
 from rke2_acceptance.session import target
-from rke2_acceptance.session.leftovers import unfinished_drills
+from rke2_acceptance.session.leftovers import restore_drill, unfinished_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running
 from rke2_acceptance.session.leftovers.unfinished_drills import (
-    create_undo_context,
     undo_object_edit,
 )
 from rke2_acceptance.session.output.sanitize import sanitize_output, sanitize_output_line
@@ -66,8 +66,8 @@ def run_maintenance_command(config: pytest.Config) -> bool:
             if action is _clear_latch:
                 _require_no_live_lock(run, locks)
             record(state=state_before)
-            fields = action(run, locks, decision)
-            record(state=state_after, **fields)
+            fields = {"state": state_after} | action(run, locks, decision)
+            record(**fields)
             open_undos = run.ledger.read().open_undos if action is _clear_latch else ()
         except (CheckFailedError, InconclusiveError, LedgerError) as error:
             raise pytest.UsageError(sanitize_output(str(error))) from None
@@ -86,7 +86,10 @@ def run_maintenance_command(config: pytest.Config) -> bool:
                 *(f"  {summarize_finding(problem)}" for problem in problems[:6]),
             ]
         lines += [f"{undo.key} remains unresolved" for undo in open_undos]
-        lines += ["repair that first, then run this command again"] if needs_repair else []
+        if fields["state"] == "kept":
+            lines.append(FOLLOW_THE_RESTORE)
+        elif needs_repair:
+            lines.append("repair that first, then run this command again")
         options = parse_target_options(shlex.join(config.invocation_params.args))
         config.pluginmanager.getplugin("terminalreporter").write_line(
             "\n".join(sanitize_output_line(add_target_options(line, options)) for line in lines)
@@ -143,10 +146,16 @@ def _clear_latch(run: Run, locks: DrillLocks, _decision: str) -> dict[str, Any]:
     for drill in drills:
         if (edit := undo_object_edit(run, drill)) and not edit[1]:
             problems.append(edit[0])
-        if drill.installed_start_guard and not problems:
-            unfinished_drills.remove_restore_guards(create_undo_context(run, drill))
     # The checks take time, in which a colleague may have started a drill.
     _require_no_live_lock(run, locks)
+    marks = restore_drill.list_drill_marks(run)
+    problems = problems or restore_drill.clean_up_restore_drills(run)
+    if problems and marks:
+        cause = "a restore drill has not finished"
+        if any(mark.shows_reset for mark in marks):
+            cause = "the restore drill has left the servers FROZEN"
+        message = f"the latch was not cleared, because {cause}"
+        return {"state": "kept", "what": message, "whole": False, "now": problems}
     locks.clear_latch()
     message = format_findings([message, *_describe_cleanup_stops(run, locks)])
     return {"what": message, "whole": not problems, "now": problems}

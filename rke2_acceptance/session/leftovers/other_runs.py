@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.components.nodes.path_lookup import LookupClient
+from rke2_acceptance.components.nodes.restore_guard import (
+    DRILL_GUARD_FILE,
+    FOLLOW_THE_RESTORE,
+    RestoreGuards,
+)
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.records.applylog.record import LineKind, list_or_empty
 from rke2_acceptance.records.applylog.state import history
@@ -55,15 +62,27 @@ def find_remote_drill(run: RunState) -> RunningDrill | None:
     return RunningDrill(gates, (), f"{owner.get('operator')} on {owner.get('host')}", holder)
 
 
+def _has_seen_restore_drill(run: RunState) -> bool:
+    """Return whether what this run has already read of a server shows the restore drill's guard."""
+    guards = RestoreGuards(run.cluster, LookupClient(run.client, may_send=False))
+    for node in run.cluster.control_planes:
+        with suppress(InconclusiveError):
+            if guards.has_drop_in(node, DRILL_GUARD_FILE):
+                return True
+    return False
+
+
 def describe_remote_drill(run: RunState) -> Iterator[str]:
     """Yield a note if a run on another workstation may be causing this run's failures."""
     failed = not {Verdict.FAIL, Verdict.UNKNOWN}.isdisjoint(run.verdicts.values())
-    # Without an identity the bastion may be unreachable, and trying again would only time out.
-    if (
-        failed
-        and run.identity
-        and not run.cluster.is_api_only
-        and (drill := find_remote_drill(run))
-    ):
+    if not failed or run.cluster.is_api_only:
+        return
+    is_restoring = _has_seen_restore_drill(run)
+    # The steps of a restore, and a log that has the drill, say more than this note.
+    is_restore_step = any(key.startswith("restore.") for key in run.verdicts)
+    if is_restoring and not (is_restore_step or run.ledger.read().open_undos):
+        yield f"a restore drill has not finished, so this may be a FREEZE: {FOLLOW_THE_RESTORE}"
+    # Without any answer the bastion may be unreachable, and trying again would only time out.
+    if (run.identity or is_restoring) and (drill := find_remote_drill(run)):
         host = "the bastion" if run.cluster.bastion else run.cluster.admin_host
         yield f"according to the lock on {host}, {drill}: it may be causing these failures"

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import shlex
-from datetime import UTC, datetime
 from functools import partial
-from itertools import chain, count
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -20,19 +19,17 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.milestones import ARMING, INSPECTED_AFTERWARDS
-from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
 from rke2_acceptance.components.argocd.drift_edit import EDIT_STEP, ConfigMapEdit
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
-from rke2_acceptance.components.restore_drill.seal import ServerSeal, format_manual_unseal_hint
+from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE, RestoreGuards
+from rke2_acceptance.components.restore_drill.seal import format_manual_unseal_hint
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
 from rke2_acceptance.components.workers.drain_drill import build_uncordon_step, build_uncordon_undo
 from rke2_acceptance.components.workers.worker_drill import check_node_schedulable
-from rke2_acceptance.drills.advice import adapt_advice, adapt_log_fields
-from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.context import DrillContext
+from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import format_cause_lines, format_notes, summarize_finding
 from rke2_acceptance.drills.recovery import Recovery
@@ -47,6 +44,8 @@ from rke2_acceptance.records.applylog.state.drills import (
 )
 from rke2_acceptance.records.report.drill_advice import build_unlock_options, describe_leftover
 from rke2_acceptance.session.leftovers.objects import may_be_running
+from rke2_acceptance.session.leftovers.restore_drill import recover_aborted_restore
+from rke2_acceptance.session.leftovers.undo_context import create_undo_context
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -54,83 +53,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.findings import Findings
     from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.drills import UnfinishedDrill
     from rke2_acceptance.session.run_state import RunState
 
-# The units of the undo must not have the same names as those of the dead run's steps.
-_FIRST_STEP_NUMBER = 101
-
 _RECOVERED_MESSAGE = "the servers are healthy, and no drill unit, lock or latch remains"
 _MAX_PROBLEMS = 4
-
-
-def _recover_aborted_restore(context: DrillContext, drill: UnfinishedDrill) -> list[str]:
-    """Restart the servers on their old databases if that is safe, and return notes about it.
-
-    The markers on the first server decide. No other node is touched unless they show
-    that the reset did not start.
-    """
-    cluster, seal = context.cluster, ServerSeal(context)
-    first, *peers = cluster.control_planes
-    drill_name = f"{drill.gate} of run {drill.run}"
-    try:
-        markers = _list_run_markers(seal, first)
-        if not markers:
-            return [f"{drill_name}: {first.name} has no marker from it, so nothing was started"]
-        if markers != ["spare"]:
-            return [f"{drill_name} is FROZEN: its reset started on {first.name}; touch nothing"]
-        seal.start_on_old_database(first, reset_sent=drill.is_frozen)
-    except InconclusiveError as error:
-        headline = (
-            f"{drill_name}: it is unknown whether its reset started, so the other servers were "
-            f"not touched"
-        )
-        # The findings' usual hints would be wrong in the middle of a restore.
-        return format_notes(
-            headline,
-            *map(summarize_finding, split_into_findings(error)),
-            hint=f"bring {first.name} back online",
-        )
-    context.log("no reset began", state="done", host=first.name, freed=True)
-    recovery = Recovery(context)
-    # A server that cannot be queried may be sealed, so it is included.
-    peers = [peer for peer in peers if value_or_unknown(partial(_list_run_markers, seal, peer))]
-    with context.recovering(cluster.limits.undo_outage):
-        seal.start_all_on_old_databases(recovery, peers)
-        if not recovery.errors:
-            check, limit = (
-                partial(check_control_plane_health, cluster, context.client),
-                cluster.limits.api_port_open,
-            )
-            recovery.attempt(
-                lambda: context.wait_until_passes(check, "the servers are healthy", within=limit),
-                lambda: seal.remove_guards(recovery, [first, *peers]),
-            )
-    if recovery.errors:
-        return format_notes(
-            f"{drill_name}: the reset had not started, but not every server has recovered",
-            recovery.errors[0],
-        )
-    return [
-        (
-            f"{drill_name}: the reset had not started, so every server was restarted on its old "
-            f"database"
-        )
-    ]
-
-
-def remove_restore_guards(context: DrillContext) -> None:
-    """Remove a restore's timers, markers and guard after the cluster was recovered manually."""
-    seal = ServerSeal(context)
-    nodes = [node for node in context.cluster.control_planes if _list_run_markers(seal, node)]
-    seal.remove_guards(Recovery(context), nodes)
-
-
-def _list_run_markers(seal: ServerSeal, node: Node) -> list[str]:
-    """Return the names of the marker files that the context's run left on the node."""
-    parts = (filename.partition("-") for filename in seal.list_state_files(node))
-    return [marker for marker, _, run in parts if run == seal.context.run]
 
 
 def undo_worker_drill(context: DrillContext, node: Node, *, drained: bool) -> list[str]:
@@ -216,38 +145,18 @@ def undo_object_edit(run: RunState, drill: UnfinishedDrill) -> tuple[str, bool] 
         return format_findings([finding, str(error)]), False
 
 
-def create_undo_context(run: RunState, drill: UnfinishedDrill) -> DrillContext:
-    """Return a context in which this run can finish the undo of a dead run's drill."""
-    # This stands for the dead run's authorization. It has expired, so it allows only the undo.
-    operator, scope = drill.operator, frozenset({drill.gate})
-    authorization = Authorization(
-        operator, scope, datetime.now(UTC), window=0.0, cluster="", operator=operator
-    )
-    return DrillContext(
-        cluster=run.cluster,
-        run=drill.run,
-        gate=drill.gate,
-        client=run.client,
-        clear_cache=run.client.clear_cache,
-        locks=DrillLocks(run.cluster, run.client, {}),
-        authorization=authorization,
-        log=lambda title, /, **fields: run.log_step(
-            title, of=drill.run, **adapt_log_fields(run.cluster, fields)
-        ),
-        get_pending_signal=lambda: None,
-        show_progress=run.live.show_progress,
-        record_deviation=lambda _why: None,
-        add_note=run.notes.append,
-        _step_numbers=count(_FIRST_STEP_NUMBER),
-    )
-
-
 class _LeftoverFinding(Finding):
     """A leftover unit or flag. It is shown with its details, which identify its owner."""
 
 
 class _FailedTimerFinding(Finding):
     """An undo that has failed when its timer ran it, so that waiting no longer helps."""
+
+
+class _StoppedServiceFinding(Finding):
+    """A service that is stopped or masked."""
+
+    start_command: str
 
 
 class _LockFinding(_LeftoverFinding):
@@ -269,8 +178,8 @@ def recover_unfinished_drills(run: RunState) -> None:
         # Its faults would be mistaken for what a dead run left.
         return
     for drill in list_abandoned_drills(run):
-        if drill.installed_start_guard and not drill.recovered:
-            run.notes += _recover_aborted_restore(create_undo_context(run, drill), drill)
+        if drill.installed_start_guard and not (drill.recovered or drill.is_cleared):
+            run.notes += recover_aborted_restore(create_undo_context(run, drill), drill)
     # Healthy servers say nothing about what a user's drill has changed.
     own_undos = run.ledger.read().open_undos_of_users
     for undo in {undo.gate: undo for undo in own_undos}.values():
@@ -379,7 +288,15 @@ def _report_cluster(
     )
     # The findings' usual hints would be wrong in the middle of a restore.
     restoring = any(drill.installed_start_guard or drill.is_frozen for drill in drills)
+    starts = [] if restoring else _suggest_service_starts(run, drills, observations)
     advice = [] if restoring else [adapt_advice(run.cluster, problem.hint) for problem in problems]
+    if starts:
+        # The stopped services explain the other problems, whose advice would contradict the start.
+        advice = [
+            observation.hint
+            for observation in observations
+            if isinstance(observation, _FailedTimerFinding)
+        ]
     details = (
         format_cause_lines(observation)
         if isinstance(observation, _LeftoverFinding)
@@ -395,7 +312,7 @@ def _report_cluster(
     if timers and not restoring:
         fields["failed_timers"] = timers
     for drill in drills:
-        steps = list(_suggest_next_steps(drill, run.cluster)) if state != "done" else []
+        steps = [*_suggest_next_steps(drill, run.cluster), *starts] if state != "done" else []
         _record_check(run, drill, state=state, now=observations, next=steps, **fields)
         run.notes += format_notes(str(drill), *lines, hint=[*steps, *advice])
 
@@ -437,17 +354,35 @@ def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[st
     if drill.is_frozen:
         yield "FREEZE: its reset may have started; do not start or kill anything"
         yield f"call the lead, who decides on the runbook's recovery options ({drill.gate})"
+        yield f"`{COMMAND_NAME} restore status` shows which of them are safe now"
     elif worker and drill.started_drain:
         yield Fix(f"uncordon {worker.name}, unless another operator has cordoned it since")
         command = f"on {cluster.api_servers[0].name}: `{KUBECTL} uncordon {worker.name}`"
         yield adapt_advice(cluster, Fix(command))
     elif drill.changed_api_objects:
         yield from _suggest_secret_check(drill)
-    elif drill.installed_start_guard:
+    elif drill.installed_start_guard and not drill.is_cleared:
         yield Fix("the databases are untouched; if a server is stopped, start it as follows:")
         yield from map(Fix, format_manual_unseal_hint(cluster, drill.run).splitlines())
-    elif worker is None and drill.made_changes and gates.is_built_in(drill.gate):
-        yield Fix("the databases are untouched: it is safe to unmask and start the services")
+
+
+def _suggest_service_starts(
+    run: RunState, drills: Sequence[UnfinishedDrill], observations: Sequence[str]
+) -> list[str]:
+    """Return how to start the services that built-in drills have stopped, and that are not back."""
+    targets = {
+        drill.target for drill in drills if drill.made_changes and gates.is_built_in(drill.gate)
+    }
+    commands = [
+        Fix(finding.start_command)
+        for finding in observations
+        if isinstance(finding, _StoppedServiceFinding) and finding.where in targets
+    ]
+    if not commands:
+        return []
+    if RestoreGuards(run.cluster, run.client).is_any_guarded(run.cluster.control_planes):
+        return [FOLLOW_THE_RESTORE]
+    return [Fix("the databases are untouched, so it is safe to start the services:"), *commands]
 
 
 def inspect_cluster_after_drill(
@@ -504,7 +439,17 @@ def _check_services_active(units: DrillUnits, node: Node) -> Iterator[str]:
     for unit in (services.keepalived, services.server) if has_keepalived else (services.server,):
         if unit.active != "active" or unit.file_state != "enabled":
             observed = f"{unit.name} is {unit.active} and {unit.file_state or unit.load}"
-            yield Finding(observed, where=node.name, expected="expected active and enabled")
+            expected = "expected active and enabled"
+            is_masked = unit.file_state.startswith("masked")
+            if not is_masked and unit.active not in {"inactive", "failed"}:
+                yield Finding(observed, where=node.name, expected=expected)
+                continue
+            systemctl = "sudo systemctl" if node.login.sudo else "systemctl"
+            scope = " --runtime" if unit.file_state == "masked-runtime" else ""
+            unmask = f"{systemctl} unmask{scope} {unit.name} && " if is_masked else ""
+            finding = _StoppedServiceFinding(observed, where=node.name, expected=expected)
+            finding.start_command = f"on {node.name}: {unmask}{systemctl} start {unit.name}"
+            yield finding
 
 
 def _check_worker_available(heartbeat: NodeHeartbeat, node: Node) -> Findings:

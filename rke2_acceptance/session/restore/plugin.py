@@ -15,7 +15,7 @@ from rke2_acceptance.cluster.inventory.schema.writer import render_inventory
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.common.workstation.installation import COMMAND_NAME
+from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.operations.restore.attempt import Attempt, Workspace
 from rke2_acceptance.operations.restore.context import RestoreContext, RestoreRequest, RestoreRun
@@ -178,6 +178,7 @@ def restore_run(pytestconfig: pytest.Config, run: Run) -> RestoreRun:
         read_log=run.ledger.read,
         write_log=run.write_log,
         format_command=lambda step: shlex.join([COMMAND_NAME, "restore", step, *options]),
+        format_gate_command=lambda words: f"{COMMAND.gates} {shlex.join([*words, *options])}",
         download_directory=get_download_directory(pytestconfig),
         progress=run.live.show_share,
     )

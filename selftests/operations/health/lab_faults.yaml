@@ -18,6 +18,7 @@ breaking:
   server-stopped: {finds: H13.stopped, parameters: rke-cp02}
   start-fails: {finds: H13.stopped, parameters: rke-cp02}
   server-disabled: {finds: H13.disabled, parameters: rke-cp02}
+  frozen-drill: {finds: H13.restore-guard}
   restore-guard: {finds: H13.restore-guard, parameters: rke-cp02}
   supervisor-down: {finds: H2.unknown, parameters: rke-cp02}
   applied-control-planes: {finds: H16.missing, parameters: 2}

@@ -39,3 +39,9 @@ def test_a_server_is_restarted_for_its_certificates_only_with_quorum_to_spare(la
     text = lab.run("H1", expiring, stop_one_server).text
     assert command not in text
     assert "could not be confirmed that etcd can do without this node" in text
+
+
+def test_frozen_servers_are_named_and_are_not_to_be_started(lab):
+    assert "FROZEN" in lab.run("H13", fault("frozen-drill")).text
+    result = lab.run("H10", fault("frozen-drill"))
+    assert {step for finding in result.findings for step in finding.fix} == {FOLLOW_THE_RESTORE}

@@ -575,3 +575,12 @@ def test_the_registry_only_warns_before_the_installation_and_not_at_all_with_an_
 
 def test_no_registry_is_guessed_if_registries_yaml_is_invalid():
     assert judge_registry("", "mirrors: [").urls == []
+
+
+def test_a_rebuilt_host_is_not_told_to_take_another_name():
+    node = build_node("another machine")
+    address = str(describe("agent-1", JOIN).address)
+    node["status"]["addresses"] = [{"type": "InternalIP", "address": address}]
+    (finding,) = judge_join("agent-1", JOIN, objects={"agent-1": node}).findings
+    assert "Keep its name" in finding.hint
+    assert "node-name" not in finding.hint

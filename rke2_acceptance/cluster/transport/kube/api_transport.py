@@ -213,6 +213,9 @@ class KubeTransport:
         """Switch to a fuller description of the cluster, and keep a credential that works."""
         self._cluster, self._endpoints = cluster, routes.list_api_endpoints(cluster)
         self.rke2_yaml.invalidate_if_failed()
+        if bastion_kubeconfig.build_kubeconfig_request(cluster) is None:
+            self.kubeconfig_request = None
+            self.kubeconfig = self.rke2_yaml
 
     def send(self, request: ApiGet | KubeRequest, interruptions: int) -> Result:
         """Send the request and return its result, retrying as the server asks while time remains.

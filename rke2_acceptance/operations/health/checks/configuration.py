@@ -5,7 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, split_into_findings
-from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
+from rke2_acceptance.components.nodes.restore_guard import (
+    RestoreGuards,
+    describe_drill_mark,
+    describe_guard,
+)
 from rke2_acceptance.components.nodes.startup import Startup, check_ignored_keys
 from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 
@@ -19,7 +23,17 @@ if TYPE_CHECKING:
 def check_configuration(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a failure for a restore's guard, and warnings for syntax errors and misspelled keys."""
     try:
-        if ctx.query(RestoreGuards).is_guarded(node):
+        guards = ctx.query(RestoreGuards)
+        if marks := [mark for mark in guards.drill_marks(node) if mark.is_used]:
+            yield Finding(
+                describe_drill_mark(marks[0]),
+                code="H13.restore-guard",
+                where=node.name,
+                level=Level.FAIL if guards.is_guarded(node) else Level.WARN,
+                urgency=Urgency.CLUSTER_DOWN,
+                cause="open restore",
+            )
+        elif guards.is_guarded(node):
             yield Finding(
                 describe_guard(node),
                 code="H13.restore-guard",

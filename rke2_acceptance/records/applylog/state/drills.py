@@ -166,6 +166,7 @@ class UnfinishedDrill:
     run_ended: bool  # whether its run wrote `run-end`
     servers_released: bool = False  # a restore that never reset, and whose servers run again
     checks: tuple[LogLine, ...] = ()  # what later runs found when they checked the cluster
+    is_cleared: bool = False  # whether `--clear-latch` has found the cluster healthy since
 
     def _list_field_values(self, name: str, **filters: str) -> list[object]:
         """Return the field `name` of each step whose other fields match the filters."""
@@ -228,7 +229,8 @@ class UnfinishedDrill:
     def is_frozen(self) -> bool:
         """Return whether this restore may have begun its reset, so nothing may be started."""
         states = self._list_field_values("state", step=milestones.RESET)
-        return "sending" in states and "not sent" not in states and not self.servers_released
+        has_ended = self.servers_released or self.is_cleared
+        return "sending" in states and "not sent" not in states and not has_ended
 
     @property
     def installed_start_guard(self) -> bool:
@@ -251,11 +253,14 @@ def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
     checks: dict[tuple[str, str], list[LogLine]] = {}
     operators: dict[str, str] = {}
     ended, freed, finished = set(), set(), set()
+    cleared_seq = 0
     for line in lines:
         if line.kind is LineKind.RUN_START:
             operators[line.run] = str(line.fields.get("operator"))
         elif line.kind is LineKind.RUN_END:
             ended.add(line.run)
+        elif line.kind is LineKind.LATCH and line.fields.get("whole") is True:
+            cleared_seq = line.seq
         elif line.kind is LineKind.STEP:
             step, gate = line.fields.get("step"), str(line.fields.get("gate"))
             if line.fields.get("freed") is True:
@@ -277,6 +282,7 @@ def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
             run in ended,
             run in freed,
             tuple(checks.get((run, gate), ())),
+            is_cleared=cleared_seq > drill_steps[-1].seq,
         )
         for (run, gate), drill_steps in steps.items()
         if (run, gate) not in finished or last_drills.get(run) == gate

@@ -120,3 +120,17 @@ def test_after_a_long_cut_the_timer_restores_the_node(tmp_path):
             assert (inspection["state"], len(inspection["now"])) == ("failed", 1), inspection
             assert "ada holds the drill lock" in inspection["now"][0]
             lab.release()
+
+
+@pytest.mark.extended
+def test_a_start_is_advised_only_while_the_server_is_stopped(tmp_path):
+    with lab_and_runners(tmp_path, undo_outage=3600) as (lab, runners):
+        runners.follows_advice = False
+        drill(runners, Kill("C.6", FAULT_STEPS["C.6"]))
+        (server,) = lab.inside(lab.stopped)
+        command = "sudo systemctl start rke2-server.service"
+        text = runners.run("--gate=0.7").text
+        assert f"on {server}: {command}" in text
+        assert "change nothing" not in text
+        assert lab.type(server, command) == 0
+        assert "start the services" not in runners.run("--gate=0.7").text

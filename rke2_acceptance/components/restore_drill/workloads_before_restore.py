@@ -86,13 +86,18 @@ def _format_object_name(item: Object) -> str:
     return f"{item.kind} {item}"
 
 
+def is_cni_name(name: str) -> bool:
+    """Return whether an object is named after a well-known CNI plugin."""
+    return bool(_CNI_NAMES.search(name))
+
+
 def _is_cni_daemonset(item: DaemonSet) -> bool:
     """Return whether a DaemonSet's name or host mounts identify it as a CNI plugin."""
     volumes = item.spec.template.spec.volumes
     mounts_cni_directory = any(
         f"{volume.host_path.path}/".startswith(_CNI_DIRECTORIES) for volume in volumes
     )
-    return bool(_CNI_NAMES.search(item.name)) or mounts_cni_directory
+    return is_cni_name(item.name) or mounts_cni_directory
 
 
 def _parse_ciliumnode_names(result: Result) -> frozenset[str]:

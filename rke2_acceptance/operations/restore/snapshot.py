@@ -18,10 +18,12 @@ from rke2_acceptance.common.messages.text import (
     sanitize,
 )
 from rke2_acceptance.components.backup.bootstrap import SERVER_CA_PATH
+from rke2_acceptance.components.backup.contents import split_key
 from rke2_acceptance.components.backup.losses import find_losses
 from rke2_acceptance.components.backup.saved_token import read_saved_token
 from rke2_acceptance.components.backup.verify import verify_snapshot
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
+from rke2_acceptance.components.restore_drill.workloads_before_restore import is_cni_name
 from rke2_acceptance.operations.restore import keep_data
 from rke2_acceptance.operations.restore.lost_pods import describe_lost_pods
 from rke2_acceptance.operations.restore.rolls import find_latest_upgrade
@@ -82,9 +84,12 @@ def _leave_out_unapplied_phases(ctx: RestoreContext) -> None:
     if names := ctx.observation.unjoined_agents:
         agents = format_first_names(names, 8)
         ctx.show("note", [f"These agents have never joined, and are left alone: {agents}."])
-    # Any installation of Cilium leaves objects with its name, even if its DaemonSet is gone.
-    has_cilium = any("cilium" in key for key in contents.keys)
-    attempt.is_before_cni = ctx.cluster.has(Part.RUNBOOK_SITE) and not has_cilium
+    # A CNI also has a ServiceAccount with its name, which remains if its DaemonSet was deleted.
+    has_cni = any(
+        resource in {"daemonsets", "serviceaccounts"} and is_cni_name(name.rpartition("/")[2])
+        for resource, name in map(split_key, contents.keys)
+    )
+    attempt.is_before_cni = ctx.cluster.has(Part.RUNBOOK_SITE) and not has_cni
     if attempt.is_before_cni:
         ctx.run.client.extend(ctx.without_unapplied_kubeconfig(ctx.cluster))
 

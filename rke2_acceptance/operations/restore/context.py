@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -38,6 +37,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.operations.restore.attempt import Workspace
     from rke2_acceptance.operations.restore.commands import CommandFormatter
     from rke2_acceptance.operations.restore.state import Observation
+    from rke2_acceptance.records.applylog.state.drills import LeftoverLocks
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _MAX_SENTENCE_LENGTH: Final = 600
@@ -74,7 +74,7 @@ class RestoreRun:
     Attributes:
         write_log: Appends a line of a kind, with fields, to the apply log.
         format_command: Returns the command line of a step, for the same cluster.
-        format_gate_command: The same for the options of a run of gates.
+        format_unlock_command: Returns the command that removes a drill's lock or latch.
         download_directory: Where a snapshot that is only on a host is to be copied.
         attempt: The stored attempt, or during `before` the one that its gates are filling in.
         taken_over_id: The open restore whose decisions `before` has adopted.
@@ -103,7 +103,7 @@ class RestoreRun:
     rejoined: set[str] = field(default_factory=set)
     has_checked_sightings: bool = False
     roll_digest: str = ""
-    format_gate_command: Callable[[Iterable[str]], str] = shlex.join
+    format_unlock_command: Callable[[LeftoverLocks], str] = str
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.restore_drill.reset import get_reset_stderr_path
-from rke2_acceptance.components.restore_drill.seal import build_seal_command
+from rke2_acceptance.components.restore_drill.seal import RESTORE_GATE, build_seal_command
 from rke2_acceptance.components.restore_drill.snapshot import Markers
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
@@ -21,7 +21,6 @@ from rke2_acceptance.operations.restore.snapshot import create_finder
 from rke2_acceptance.procedures.gates import FREEZE_ADVICE
 from rke2_acceptance.records.applylog.liveness import may_run_be_alive
 from rke2_acceptance.records.applylog.state.drills import LeftoverLocks
-from rke2_acceptance.records.report.drill_advice import build_unlock_options
 
 if TYPE_CHECKING:
     from rke2_acceptance.operations.restore.context import RestoreContext
@@ -54,7 +53,7 @@ def show_way_out(ctx: RestoreContext) -> tuple[str, ...]:
         )
     if may_be_alive:
         ctx.conclude("A restore drill is running, or has left the servers FROZEN. Start nothing.")
-        release = _format_unlock_command(ctx, holder, clears_latch=False)
+        release = ctx.run.format_unlock_command(LeftoverLocks(RESTORE_GATE, holder, latch=False))
         advice = "ask the lock's holder, and only if their run is dead:"
         ctx.show("next", [advice, release, ctx.run.format_command("status")])
         return ()
@@ -80,7 +79,7 @@ def show_way_out(ctx: RestoreContext) -> tuple[str, ...]:
         case _:
             ctx.conclude("The servers have recovered from the restore drill.")
             _show_second_restore(ctx, drill)
-            command = _format_unlock_command(ctx, holder, clears_latch=True)
+            command = ctx.run.format_unlock_command(LeftoverLocks(RESTORE_GATE, holder, latch=True))
             ctx.show("next", ["to remove what the drill has left, and to unlock drills:", command])
     return ()
 
@@ -98,12 +97,6 @@ def _read_lock(ctx: RestoreContext) -> tuple[str, bool]:
     lock = describe_lock_owner(owner)
     ctx.show("locked", [", ".join([lock.observed, *lock.details])])
     return holder, True
-
-
-def _format_unlock_command(ctx: RestoreContext, holder: str, *, clears_latch: bool) -> str:
-    """Return the command that releases this run's lock, if there is one, and clears the latch."""
-    options = build_unlock_options(LeftoverLocks("", holder, clears_latch))
-    return ctx.run.format_gate_command(options)
 
 
 def _measure(ctx: RestoreContext, drill: DrillState) -> DrillState:

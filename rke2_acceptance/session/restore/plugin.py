@@ -20,6 +20,7 @@ from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.operations.restore.attempt import Attempt, Workspace
 from rke2_acceptance.operations.restore.context import RestoreContext, RestoreRequest, RestoreRun
 from rke2_acceptance.records.applylog.restore import ACCEPTED, COMMANDS
+from rke2_acceptance.records.report.drill_advice import build_unlock_options
 from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.session import marks, target
 from rke2_acceptance.session.outcomes import NotRunError
@@ -178,7 +179,9 @@ def restore_run(pytestconfig: pytest.Config, run: Run) -> RestoreRun:
         read_log=run.ledger.read,
         write_log=run.write_log,
         format_command=lambda step: shlex.join([COMMAND_NAME, "restore", step, *options]),
-        format_gate_command=lambda words: f"{COMMAND.gates} {shlex.join([*words, *options])}",
+        format_unlock_command=lambda locks: shlex.join(
+            [COMMAND.gates, *build_unlock_options(locks), *options]
+        ),
         download_directory=get_download_directory(pytestconfig),
         progress=run.live.show_share,
     )

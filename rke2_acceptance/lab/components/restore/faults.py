@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from rke2_acceptance.components.nodes.restore_guard import DRILL_GUARD_FILE, SEAL_DIR
 from rke2_acceptance.lab.components.restore import operator  # noqa: F401 registers control lines
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_choice, require_host
 from rke2_acceptance.lab.model.actions import run_rke2_killall
@@ -14,6 +13,7 @@ from rke2_acceptance.lab.model.injected_faults import (
 )
 from rke2_acceptance.lab.model.world import World
 
+_SEAL_DIR = "/var/lib/rancher/rke2-acceptance/seal"
 _FROZEN_RUN = "20260101T000000Z-0a1b2c"
 
 
@@ -143,20 +143,20 @@ def inject_encryption_not_annotated(world: World, node: str = "rke-cp03") -> Non
 @fault("frozen-drill", "a colleague's restore drill has left all servers stopped and sealed")
 def inject_frozen_drill(world: World) -> None:
     """Leave the files of a drill that died after its reset, for commands that only read them."""
-    guard = f"[Unit]\nAssertPathExistsGlob=!{SEAL_DIR}/sealed-*\n"
-    guard += f"AssertPathExistsGlob=!{SEAL_DIR}/reset-*\n"
+    guard = f"[Unit]\nAssertPathExistsGlob=!{_SEAL_DIR}/sealed-*\n"
+    guard += f"AssertPathExistsGlob=!{_SEAL_DIR}/reset-*\n"
     for host in world.control_planes:
         run_rke2_killall(world, host)
         files = host.files
         files.add_file(
-            f"/etc/systemd/system/rke2-server.service.d/{DRILL_GUARD_FILE}", guard.encode()
+            "/etc/systemd/system/rke2-server.service.d/90-rke2-acceptance.conf", guard.encode()
         )
         database = f"{host.data_dir}/server/db"
         if host is world.first_control_plane:
-            files.add_file(f"{SEAL_DIR}/reset-{_FROZEN_RUN}", b"")
+            files.add_file(f"{_SEAL_DIR}/reset-{_FROZEN_RUN}", b"")
             files.add_file(f"{database}/reset-flag", b"")
             output = f"/var/lib/rancher/rke2-acceptance/reset-{_FROZEN_RUN}.err"
             files.add_file(output, b'{"level":"info","msg":"restored snapshot"}\n')
         elif files.exists(database):
-            files.add_file(f"{SEAL_DIR}/sealed-{_FROZEN_RUN}", b"")
+            files.add_file(f"{_SEAL_DIR}/sealed-{_FROZEN_RUN}", b"")
             files.move(database, f"{database}.sealed-{_FROZEN_RUN}")

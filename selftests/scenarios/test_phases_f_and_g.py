@@ -42,6 +42,7 @@ EXPECTED_SUMMARIES = {
 EXPECTED_CAUSES = {
     "bound-and-not-mountable": "the node gets no answer from Ceph's monitors or OSDs",
     "claim-stays-pending": "the driver's call hangs",
+    "image-stays": "caps do not permit this operation",
     "osd-host-blocked": "1 of 3 OSD hosts cannot be reached",
 }
 

@@ -157,7 +157,7 @@ def test_the_csi_driver_runs(
     @explain_failure(hint=Diagnose(hint))
     def check() -> None:
         listed = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        pods = exclude_replaced_pods(listed)
+        pods: list[Any] = exclude_replaced_pods(listed)
         record_pod_nodes(record, "pods", pods)
         assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
         components = [pod.metadata.labels.get("component") for pod in pods]

@@ -34,6 +34,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
 )
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import (
     format_first_names,
 )
@@ -79,6 +80,10 @@ class ServerPort:
     def is_among(self, sockets: Iterable[str]) -> bool:
         """Return whether one of the listening sockets serves this port at the server's address."""
         address = self.server.address
+        if isinstance(address, str):
+            # The name may lead to a public address, which the nodes do not use.
+            observed = f"TCP {self.number} is closed at {address}, which may not be its node IP"
+            raise InconclusiveError(Finding(observed, where=self.server.name))
         hosts = ("[::]", f"[{address}]") if address.version == 6 else ("0.0.0.0", str(address))  # noqa: S104
         return not {f"{host}:{self.number}" for host in ("*", *hosts)}.isdisjoint(sockets)
 

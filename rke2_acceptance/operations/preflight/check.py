@@ -16,6 +16,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.cilium.lan import HUBBLE_PORT, build_cilium_config_request
 from rke2_acceptance.components.etcd.etcd import Etcd
+from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.components.nodes.rebuilt_host import advise_on_rebuilt_host
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
@@ -206,8 +207,7 @@ class Preflight:
             yield from comparisons.check_version(machine, first)
         if first and host.version and not first.host.version:
             self._skip("the version skew", machine.name, "the first server's release is not known")
-        if not host.version:
-            self._skip("the release", machine.name, "name it with --to=VERSION")
+        self._skip_what_options_hide(machine)
         if machine.has_settings:
             yield from self._check_settings(machine, is_removed=bool(removal))
         elif not machine.errors:
@@ -218,6 +218,7 @@ class Preflight:
         )
         if machine.has_joined:
             return
+        yield from self._check_etcd_accepts(machine)
         if machine.has_settings:
             yield from check_settings_needs(
                 self._ctx, machine.node, machine.startup, is_first_start=True
@@ -228,12 +229,49 @@ class Preflight:
         elif self._joins_unnamed_cluster:
             self._skip("the node name", machine.name, _ADD_SSH)
 
+    def _skip_what_options_hide(self, machine: Machine) -> None:
+        """Record the release and the files on the host that the rules were not applied to."""
+        version = machine.host.version
+        installed = machine.installed_version
+        if not version:
+            self._skip("the release", machine.name, "name it with --to=VERSION")
+        elif installed and installed != version:
+            reason = f"--to names {version}, so install that before RKE2 starts"
+            self._skip(f"the installed release {installed}", machine.name, reason)
+        for path in machine.unchecked_drop_ins:
+            reason = "RKE2 will read it too; remove it, or name a copy in another --node-config"
+            self._skip(f"the drop-in {path}", machine.name, reason)
+
+    def _find_etcd_server(self) -> Machine | None:
+        """Return a server whose etcd should answer, if there is one."""
+        running = (server for server in self._servers if server.host.is_running)
+        return next((server for server in running if server.host.runs_etcd), None)
+
+    def _check_etcd_accepts(self, machine: Machine) -> Generator[Any, Any, None]:
+        """Yield the requests and a finding if the running etcd would refuse a new member."""
+        peer = self._find_etcd_server()
+        is_member = machine.resumes(self._first) and not machine.has_tombstone
+        if peer is None or is_member or not machine.host.runs_etcd:
+            return
+        listing, members = yield (
+            or_unknown(self._ctx.query(Etcd).member_list.subquery(peer.node)),
+            or_unknown(self._ctx.query(EtcdMembers).seen_by.subquery(peer.node)),
+        )
+        # Without any status, the query has failed, which says nothing about the members.
+        if isinstance(members, Unknown) or not any(member.responds for member in members):
+            reason = "the members of the running etcd could not be read"
+            self._skip("the rule `etcd-refuses-member`", machine.name, reason)
+            return
+        responding = [member.responds for member in members]
+        yield from join.check_member_can_be_added(
+            machine, zip(listing.members, responding, strict=True)
+        )
+
     def _check_membership(self, machine: Machine) -> Query[list[Finding]]:
         """Return a finding if a stopped server has the database of a member that was removed."""
         members = None
         if machine.resumes(self._first):
-            running = (server for server in self._servers if server.host.is_running)
-            if peer := next((server for server in running if server.host.runs_etcd), None):
+            if peer := self._find_etcd_server():
                 result = yield or_unknown(self._ctx.query(Etcd).member_list.subquery(peer.node))
                 members = None if isinstance(result, Unknown) else result
         elif not machine.has_tombstone:
@@ -446,8 +484,8 @@ def plan_preflight(sandbox: DryRunSandbox) -> None:
         planner.send([build_request(cluster, node.name, url, ["-I"]) for node in nodes])
     with planner.only_if("a server runs, and RKE2 does not run on the host"):
         planner.send(join.list_name_requests(cluster, make_placeholder("node-name")))
-    with planner.only_if("a stopped server has an etcd database, and another server runs"):
-        planner.add_note("`etcdctl member list` runs on the other server")
+    with planner.only_if("a server with etcd does not run yet, and another one does"):
+        planner.add_note("`etcdctl member list` and `endpoint status` run on the other server")
     planner.add_note("the servers' manifests that have a HelmChartConfig are read")
     with planner.only_if("a server runs, and its network plugin is one that RKE2 bundles"):
         planner.send([build_chart_config_request(cluster, make_placeholder("chart"))])

@@ -15,7 +15,7 @@ from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_node
 from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.cluster.queries.requests import KubeGet
-from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, get_items, get_value
@@ -31,11 +31,11 @@ from rke2_acceptance.operations.preflight.curl import fetch, find_proxy, get_var
 from rke2_acceptance.procedures.rolls.version import Rke2Version
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator, Sequence
+    from collections.abc import Generator, Iterable, Iterator, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.query import Query
-    from rke2_acceptance.components.etcd.etcd import MemberList
+    from rke2_acceptance.components.etcd.etcd import Member, MemberList
     from rke2_acceptance.operations.preflight.curl import Response
     from rke2_acceptance.operations.preflight.machines import Machine
 
@@ -244,6 +244,26 @@ def check_still_member(machine: Machine, members: MemberList | None) -> Iterator
         code="etcd-member-removed",
         level=Level.WARN if will_rejoin else Level.FAIL,
     )
+
+
+def check_member_can_be_added(
+    machine: Machine, members: Iterable[tuple[Member, bool]]
+) -> Iterator[Finding]:
+    """Yield a finding if etcd has a learner or a dead voter. Each pair says if it responds."""
+    obstacles = []
+    for member, responds in members:
+        is_own = any(split_url(url)[0] == str(machine.address) for url in member.peer_urls)
+        name = excerpt(member.name or f"{member.id:x}")
+        if member.learner and is_own:
+            # An earlier start has added this server already.
+            return
+        if member.learner:
+            obstacles.append(f"{name} is still a learner")
+        elif not responds:
+            obstacles.append(f"the voter {name} does not respond")
+    if obstacles:
+        observed = f"etcd would refuse it as a new member, because {' and '.join(obstacles)}"
+        yield Finding(observed, code="etcd-refuses-member")
 
 
 def list_name_requests(cluster: Cluster, name: str) -> list[KubeGet]:

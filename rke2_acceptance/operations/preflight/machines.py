@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from ipaddress import ip_address
+from posixpath import basename
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
@@ -89,6 +90,8 @@ class Machine:
         stored_tokens: Those that a server has written at its start.
         environment: The variables of its unit, which may include a proxy's password.
         authority: The CA that a server has created or was given.
+        unchecked_drop_ins: The host's own drop-ins, for which `--node-config` names no file.
+        installed_version: The version of the binary on disk, whatever `--to` says.
     """
 
     host: Host
@@ -102,6 +105,8 @@ class Machine:
     registries: PrivateFile = _MISSING
     password: PrivateFile = _MISSING
     authority: PrivateFile = _MISSING
+    unchecked_drop_ins: tuple[str, ...] = ()
+    installed_version: Rke2Version | None = None
 
     @property
     def node(self) -> Node:
@@ -186,7 +191,9 @@ class Machine:
 def read_machine(ctx: Context, request: PreflightRequest, node: Node) -> Query[Machine]:
     """Return what the node's machine says, or raise `InconclusiveError`."""
     # sudo is tried first, so that a host without it is not asked anything else.
-    startup, errors = yield from _read_settings(ctx, node, request.config_files.get(node.name))
+    local_files = request.config_files.get(node.name)
+    startup, errors = yield from _read_settings(ctx, node, local_files)
+    drop_ins = yield from _list_other_drop_ins(ctx, node, local_files or ())
     is_known = bool(startup.files or startup.unit.program) and not errors
     if is_known:
         node = apply_settings(node, startup.values)
@@ -226,6 +233,8 @@ def read_machine(ctx: Context, request: PreflightRequest, node: Node) -> Query[M
         files.get(registries, _MISSING),
         files[PASSWORD_PATH],
         files.get(authority, _MISSING),
+        drop_ins,
+        version,
     )
     if is_checked and not is_running:
         version = request.version or version or _parse_version(ctx.cluster.versions.get("rke2", ""))
@@ -256,6 +265,21 @@ def _read_settings(
         # Advice to add a setting then names the operator's own file.
         unit = replace(unit, variables={**unit.variables, "config": (local_files[0].path,)})
     return replace(startup, unit=unit), errors
+
+
+def _list_other_drop_ins(
+    ctx: Context, node: Node, local_files: Sequence[PrivateFile]
+) -> Query[tuple[str, ...]]:
+    """Return the host's drop-ins that RKE2 will read in addition to the local files."""
+    if not local_files:
+        return ()
+    try:
+        unit, files = yield from ctx.query(Startup).sources.subquery(node)
+    except InvalidFileError:
+        return ()
+    replaced = {basename(file.path) for file in local_files[1:]}
+    drop_ins = (file for file in files if file.path != unit.config_path)
+    return tuple(file.name for file in drop_ins if basename(file.path) not in replaced)
 
 
 def parse_or_refuse(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Level
 from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects, request_list
@@ -25,23 +26,31 @@ from rke2_acceptance.components.control_plane.charts import (
 )
 from rke2_acceptance.components.control_plane.helm_releases import (
     RELEASES_PORTION,
+    Releases,
     read_releases,
     request_bundled_releases,
 )
 from rke2_acceptance.operations.health.causes import workload_cause
 from rke2_acceptance.operations.roll_checks.target import get_target
 from rke2_acceptance.procedures.rolls.events import RollKind
+from rke2_acceptance.procedures.rolls.releases import load_releases
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.operations.roll_checks.context import RollContext
 
 _NGINX_CHART: Final = "rke2-ingress-nginx"
 _NGINX_RETIRED_SINCE: Final = (1, 36)
+_CHOSEN_BY_SETTING: Final = {
+    "ingress-controller": ("ingress-nginx", "traefik"),
+    "cni": ("calico", "canal", "cilium", "flannel", "multus"),
+    "cloud-provider-name": ("harvester", "rancher-vsphere"),
+}
+"""RKE2 disables the charts that are named after the values that a setting does not have."""
 
 
 def note_retired_ingress(roll: RollContext) -> Query[Findings]:
@@ -72,7 +81,12 @@ def _query_chart_names(roll: RollContext) -> Query[set[str]]:
 
 def record_charts(roll: RollContext) -> Query[dict[str, dict[str, Any]]]:
     """Return for each of RKE2's charts its revision, and the time that a new Job must be after."""
-    (charts, jobs), _ = yield _query_charts(roll), request_list(roll.cluster, RegisteredNode.path)
+    (charts, jobs), _, _ = yield (
+        _query_charts(roll),
+        request_list(roll.cluster, RegisteredNode.path),
+        request_bundled_releases(roll.cluster),
+    )
+    uninstalled = _list_uninstalled(read_releases(roll, charts.values()))
     # The cluster's clock is at least as late as the oldest of the servers' latest heartbeats.
     heartbeats = [
         ready.last_heartbeat_time or LONG_AGO
@@ -86,6 +100,7 @@ def record_charts(roll: RollContext) -> Query[dict[str, dict[str, Any]]]:
         records[name] = {
             "revision": _get_revision(chart),
             "has_job": job is not None,
+            "is_uninstalled": name in uninstalled,
             "job_created": (job.metadata.exists_since if job else LONG_AGO).isoformat(),
             "opened": opened.isoformat(),
         }
@@ -108,13 +123,16 @@ def check_charts(roll: RollContext) -> Query[Findings]:
         "after.charts",
     )
     findings = []
-    if not charts and roll.baseline.get("charts"):
-        findings += yield from _check_all_charts_disabled(roll)
+    if removed := roll.baseline.get("charts", {}).keys() - charts.keys():
+        findings += yield from _check_removed_charts(roll, removed, charts)
+    uninstalled = _list_uninstalled(releases)
     for name, chart in charts.items():
         record = roll.baseline.get("charts", {}).get(name)
         is_changed = record is not None and record["revision"] != _get_revision(chart)
         if problem := pending.get(name):
-            if is_changed or not _was_known(roll, problem, record):
+            # Accepting a failed release does not accept its loss. Older baselines lack this key.
+            is_lost = name in uninstalled and not (record or {}).get("is_uninstalled", True)
+            if is_changed or is_lost or not _was_known(roll, problem, record):
                 findings.append(_describe_pending(problem))
         elif is_changed and name in jobs and _is_from_before(jobs[name], record):
             findings.append(_describe_old_job(chart, jobs[name]))
@@ -131,18 +149,52 @@ def check_charts(roll: RollContext) -> Query[Findings]:
     return tuple(findings)
 
 
-def _check_all_charts_disabled(roll: RollContext) -> Query[list[Finding]]:
-    """Return a finding unless the charts are gone on purpose. An upgrade retires only some."""
+def _list_uninstalled(releases: Releases) -> set[str]:
+    """Return the charts whose release is gone, or is being removed."""
+    newest = releases.newest
+    removed = (name for name in newest if newest[name].status in {"uninstalling", "uninstalled"})
+    return {str(name) for name in (*releases.missing, *removed)}
+
+
+def _check_removed_charts(
+    roll: RollContext, removed: Collection[str], remaining: Collection[str]
+) -> Query[list[Finding]]:
+    """Return a finding for each chart that is gone, unless it is disabled or retired."""
     yield request_list(roll.cluster, RegisteredNode.path)
-    nodes = get_nodes(roll).values()
-    names = [name.partition("/")[2] for name in roll.baseline["charts"]]
-    if all(any(is_disabled(name, node) for node in nodes) for name in names):
-        return []
-    finding = Finding(
-        "none of RKE2's charts is left, although the cluster had them before the roll",
-        hint=Diagnose("kubectl -n kube-system get addons,helmcharts"),
-    )
-    return [finding]
+    servers = [node for node in get_nodes(roll).values() if node.role is Role.CONTROL_PLANE]
+    findings = []
+    for name in sorted(removed):
+        if any(_is_switched_off(name, server, remaining) for server in servers):
+            continue
+        # A retired chart has the name of its Deployment.
+        if roll.state.target and load_releases().is_retired(f"Deployment {name}", get_target(roll)):
+            continue
+        finding = Finding(
+            f"the chart {name} was deleted during the roll",
+            where=name,
+            expected="although no server disables it",
+            hint=Diagnose("kubectl -n kube-system get addons,helmcharts"),
+            cause="charts were deleted",
+        )
+        findings.append(finding)
+    return findings
+
+
+def _is_switched_off(chart: str, server: RegisteredNode, remaining: Collection[str]) -> bool:
+    """Return whether the server's settings, or their defaults, leave the chart out."""
+    name = chart.partition("/")[2]
+    if is_disabled(name, server):
+        return True
+    for key, choices in _CHOSEN_BY_SETTING.items():
+        own = next((choice for choice in choices if choice in name), None)
+        if own is None:
+            continue
+        if values := server.read_settings().get(key):
+            return not any(own in value for value in values)
+        # Without the setting, there is no cloud provider, and the other defaults may change.
+        installed = {choice for choice in choices if f"kube-system/rke2-{choice}" in remaining}
+        return key == "cloud-provider-name" or (bool(installed) and own not in installed)
+    return False
 
 
 def are_servers_mixed(roll: RollContext, versions: Mapping[str, str]) -> bool:

@@ -6,13 +6,18 @@ import pytest
 
 from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.server_ports import ServerPort, ServerPorts
 from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.operations.health.checks.firewall import check_server_ports
 from rke2_acceptance.operations.health.context import HealthContext
+from rke2_acceptance.procedures.gates import Phase
+from selftests.components.gate_runner import run_gate
 from selftests.operations.disruption import ways
 from selftests.operations.disruption.test_every_way import OBSTACLES, inject
 from selftests.operations.restore.harness import AGENT, FIRST, SECOND, THIRD
+from selftests.passed import pass_all_before
+from selftests.session.suite import log_lines, suite, verdicts
 
 
 def change_results(monkeypatch, text, change):
@@ -108,3 +113,45 @@ def test_a_socket_on_another_address_does_not_serve_the_port(lab):
     port = ServerPort(server, 2379, "etcd's clients")
     assert not port.is_among(["127.0.0.1:2379", "192.0.2.9:2379", "[::]:2379", "*:2380"])
     assert all(port.is_among([f"{host}:2379"]) for host in ("*", server.address))
+
+
+def test_a_failure_at_a_dns_name_proves_nothing(lab):
+    server = replace(lab.cluster.node(FIRST), address="server.example.com")
+    with pytest.raises(InconclusiveError, match="may not be its node IP"):
+        ServerPort(server, 6443, "the API").is_among(["*:6443"])
+
+
+@pytest.mark.parametrize(("gate", "port"), [("C.1", 2380), ("C.2", 6443), ("C.2", 9345)])
+def test_phase_c_fails_if_a_port_is_blocked_between_the_servers(lab, gate, port):
+    inject(f"port-closed: {{node: {THIRD}, port: {port}}}", lab)
+    client = ways.Client(lab)
+    client.forget = client.clear_cache
+    assert f"{THIRD} listens on TCP {port}" in run_gate(client, gate).expect("FAIL").text
+
+
+@pytest.mark.thorough
+def test_f6_accepts_no_obstacle_and_stops_at_a_blocked_port(tmp_path):
+    reports = pass_all_before(tmp_path / "run", Phase.F6)
+    scenario = tmp_path / "scenario.yaml"
+    options = ("--lab", f"--reports={reports}", f"--scenario={scenario}", "--authorize=ada")
+    for fault, gate, verdict, text in [
+        ("longhorn-degraded", "F6-2", "BLOCKED", "is degraded"),
+        (f"port-closed: {{node: {FIRST}, port: 9345}}", "P1", "FAIL", "listens on TCP 9345"),
+    ]:
+        scenario.write_text(f"name: an obstacle\nfaults: [{fault}]\n")
+        result = suite(*options, "-m", "destructive", "--accept=next.volumes: scratch data")
+        assert verdicts(reports)[gate] == verdict, result.text
+        assert text in " ".join(result.text.split())
+
+
+@pytest.mark.thorough
+def test_the_option_reaches_a_drill_outside_f6(tmp_path):
+    reports = pass_all_before(tmp_path / "run", Phase.W)
+    scenario = tmp_path / "scenario.yaml"
+    scenario.write_text("name: an obstacle\nfaults: [longhorn-degraded]\n")
+    options = ("--lab", f"--reports={reports}", f"--scenario={scenario}", "--authorize=ada")
+    result = suite(*options, "--gate=W-1", "--accept=next.quorum: no")
+    assert "a drill cannot accept `next.quorum`" in result.text
+    result = suite(*options, "--gate=W-1", "--accept=next.volumes: scratch data")
+    assert verdicts(reports)["W-1"] == "PASS", result.text
+    assert any("scratch data" in str(line.get("why")) for line in log_lines(reports))

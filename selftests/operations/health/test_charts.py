@@ -377,3 +377,12 @@ def test_a_failed_list_is_unknown_and_its_advice_prints_no_contents(lab):
     assert result.verdict == "UNKNOWN"
     assert "kubectl -n kube-system get --selector=owner=helm secrets" in result.text
     assert "--raw" not in result.text
+
+
+@pytest.mark.parametrize(("age", "codes"), [("10m", set()), ("2d", {"H19.uninstalling"})])
+def test_an_uninstallation_must_end(lab, age, codes):
+    metadata = {"deletionTimestamp": f"now-{age}", "finalizers": ["wrangler.cattle.io/remove"]}
+    change = merge(
+        "HelmChart", {"metadata": metadata}, namespace="kube-system", name="rke2-coredns"
+    )
+    assert lab.run("H19", change).codes == codes

@@ -16,6 +16,7 @@ from rke2_acceptance.lab.server import LabSettings
 from rke2_acceptance.operations.discovery.discover import build_seed
 from rke2_acceptance.operations.preflight.check import check_machines
 from rke2_acceptance.operations.preflight.machines import PreflightRequest
+from rke2_acceptance.procedures.rolls.version import Rke2Version
 from selftests.in_process_client import InProcessClient
 from selftests.operations.health.harness import load_example, serve_lab
 
@@ -23,7 +24,16 @@ pytestmark = pytest.mark.thorough
 
 
 def run(
-    directory, phase, names=(), *, example=None, by_alias=False, write_config=None, scenarios=()
+    directory,
+    phase,
+    names=(),
+    *,
+    example=None,
+    by_alias=False,
+    write_config=None,
+    scenarios=(),
+    version=None,
+    facts=None,
 ):
     """Return the level, the code and the host of each finding on a new lab."""
     played = example and load_example(example)
@@ -41,8 +51,10 @@ def run(
             files[names[0]] = [PrivateFile("config.yaml", text.encode())]
         client = InProcessClient(cluster, lab, loop)
         try:
-            ctx = Context(cluster, client, "preflight", datetime.now(UTC), {})
-            findings = check_machines(ctx, PreflightRequest(names, config_files=files))
+            ctx = Context(
+                cluster, client, "preflight", datetime.now(UTC), {} if facts is None else facts
+            )
+            findings = check_machines(ctx, PreflightRequest(names, version, files))
         finally:
             client.close()
     return [f"{finding.level} {finding.code} {finding.observed}" for finding in findings]
@@ -86,3 +98,32 @@ def test_hosts_that_are_known_only_by_aliases_find_a_name_that_the_cluster_has(t
         ["FAIL", "preflight.node-name"],
         ["FAIL", "preflight.name-taken"],
     ]
+
+
+def write_scenario(directory, *faults):
+    path = directory / "scenario.yaml"
+    path.write_text(f"name: test\nfaults: [{', '.join(faults)}]\n")
+    return (load_scenario(path),)
+
+
+@pytest.mark.parametrize(
+    ("fault", "reason"),
+    [("etcd-extra-member", "does not respond"), ("etcd-learner: rke-cp02", "is still a learner")],
+)
+def test_etcd_refuses_a_new_server_but_no_agent(tmp_path, fault, reason):
+    scenarios = write_scenario(tmp_path, "applied-control-planes: 2", fault)
+    (finding,) = run(tmp_path / "lab", "c", ("rke-cp03", "rke-platform01"), scenarios=scenarios)
+    assert finding.startswith("FAIL preflight.etcd-refuses-member rke-cp03")
+    assert reason in finding
+
+
+def test_what_the_options_hide_on_the_host_is_named(tmp_path):
+    scenarios = write_scenario(
+        tmp_path, "config-drop-in: {node: rke-cp03, text: 'token: old'}", "server-stopped: rke-cp03"
+    )
+    facts = {}
+    options = {"version": Rke2Version.parse("v1.36.4+rke2r1"), "write_config": "token: {}".format}
+    run(tmp_path / "lab", "c", ("rke-cp03",), scenarios=scenarios, facts=facts, **options)
+    unchecked = " ".join(facts["left_out"])
+    assert "the installed release v1.36.3+rke2r1" in unchecked
+    assert "the drop-in /etc/rancher/rke2/config.yaml.d/50-local.yaml" in unchecked

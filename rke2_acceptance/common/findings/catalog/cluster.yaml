@@ -314,6 +314,16 @@ H19.release:
     its failurePolicy to reinstall, because both uninstall the release.
   effects: [changes-etcd]
 
+H19.uninstalling:
+  policy: []
+  meaning: A HelmChart was deleted, but its uninstallation does not end.
+  limit: It fails an hour after the deletion.
+  diagnose: Read the log of the chart's helm-delete Job, and find out who deleted the chart.
+  repair: >-
+    If the deletion was intended, correct the error in the helm-delete Job's log. Otherwise back up
+    the chart's objects first, because uninstalling a chart with CRDs also deletes their resources.
+  effects: [changes-etcd]
+
 H19.loop:
   policy: []
   meaning: Helm keeps upgrading a chart, which loads the API server and etcd.

@@ -107,6 +107,14 @@ preflight.etcd-member-removed:
     server/db in its data directory aside, set `server` to a running server, and check `token`.
   effects: [runs-killall, changes-etcd, deletes]
 
+preflight.etcd-refuses-member:
+  policy: []
+  meaning: etcd adds no member while a voter is down or another member is still a learner.
+  repair: >-
+    Wait for the learner, or repair the voter's server. Only if that server is gone for good, delete
+    its Node, which removes its member. `rke2-acceptance health etcd-members` shows the details.
+  effects: [changes-etcd]
+
 preflight.shared-address:
   policy: []
   meaning: RKE2 would use the same address on several hosts.

@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.queries.context import Measurement
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects
+from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.cluster.queries.kube.workloads import Job
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -39,11 +40,12 @@ from rke2_acceptance.operations.health.policy import is_tenant_namespace
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.cluster.queries.kube.model import Reference
     from rke2_acceptance.operations.health.context import HealthContext
 
 _NEW_JOB_SECONDS: Final = 600.0
 """The controller keeps replacing the Job of a failed release, so that Job is never older."""
+_UNINSTALL_SECONDS: Final = 3600.0
+"""Helm gives up on an attempt after five minutes by default, so this allows for many."""
 _LIST_SKEW_SECONDS: Final = 30.0
 """The releases may have been listed this much earlier than the Jobs."""
 
@@ -69,7 +71,9 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
         for chart in charts
         if is_tenant_namespace(chart.namespace, ctx.cluster.platform_namespaces)
     }
-    for finding in chain(_check_conditions(charts), _check_installations(ctx, charts)):
+    for finding in chain(
+        _check_conditions(charts), _check_deletions(ctx, charts), _check_installations(ctx, charts)
+    ):
         yield finding.copy_with(namespace=namespaces.get(finding.cause, finding.namespace))
 
 
@@ -89,6 +93,22 @@ def _check_conditions(charts: list[HelmChart]) -> Iterator[Finding]:
                 "the chart's installation failed",
                 details=(str(chart.failure),),
                 cause=workload_cause(chart.installer),
+            )
+
+
+def _check_deletions(ctx: HealthContext, charts: list[HelmChart]) -> Iterator[Finding]:
+    """Yield the charts that were deleted, but whose uninstallation does not end."""
+    for chart in charts:
+        deleted = chart.metadata.deletion_due
+        if deleted and (age := seconds_since(ctx, deleted)) > _UNINSTALL_SECONDS:
+            job = Reference(f"job/helm-delete-{chart.name}", chart.namespace)
+            yield build_object_finding(
+                "H19.uninstalling",
+                "helmchart",
+                chart.metadata,
+                f"the chart has been uninstalling for {format_age(age)}",
+                diagnose=(chart.metadata.kubectl("describe", "helmchart"), job.kubectl("logs")),
+                cause=_get_cause(chart),
             )
 
 

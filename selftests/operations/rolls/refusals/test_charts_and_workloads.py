@@ -35,6 +35,8 @@ from selftests.procedures.rolls.test_store import NOW
 CHART = Reference("rke2-coredns", "kube-system")
 FAILED = PendingChart(CHART, failure="BackoffLimitExceeded")
 WITHOUT_JOB = PendingChart(CHART)
+UNINSTALLED = PendingChart(CHART, lacks_release=True)
+ACCEPTED = [f"H19.release {FAILED.installer}"]
 NOT_DEPLOYED = PendingChart(CHART, release=Release(2, "failed", NOW, False, 300))
 
 
@@ -45,7 +47,8 @@ def check_charts(monkeypatch, *, pending=None, revision="old", job_age=0, known=
     objects = {str(CHART): MagicMock()}, {str(CHART): job}
     monkeypatch.setattr(charts, "_query_charts", build_query(objects))
     monkeypatch.setattr(charts, "list_pending_charts", lambda *_: [pending] if pending else [])
-    monkeypatch.setattr(charts, "read_releases", lambda *_: Releases())
+    missing = [CHART] if pending is UNINSTALLED else []
+    monkeypatch.setattr(charts, "read_releases", lambda *_: Releases(missing=missing))
     monkeypatch.setattr(charts, "_get_revision", lambda _: revision)
     record = {
         "revision": "old",
@@ -72,6 +75,9 @@ def check_charts(monkeypatch, *, pending=None, revision="old", job_age=0, known=
         ({"pending": NOT_DEPLOYED}, "has the status failed"),
         ({"pending": NOT_DEPLOYED, "has_job": False}, "is not installed"),
         ({"pending": NOT_DEPLOYED, "known": [f"H19.release {FAILED.installer}"]}, ""),
+        ({"pending": UNINSTALLED, "known": ACCEPTED, "is_uninstalled": False}, "has no release"),
+        ({"pending": UNINSTALLED, "known": ACCEPTED, "is_uninstalled": True}, ""),
+        ({"pending": UNINSTALLED, "known": ACCEPTED}, ""),
         ({"job_age": 5}, ""),
         ({"revision": "new"}, ""),
         ({"revision": "new", "job_age": 5}, "its new version has not been installed"),
@@ -344,3 +350,33 @@ def test_a_check_is_left_out_only_if_its_part_is_known_to_be_missing(
     cluster = replace(CLUSTER, discovery_errors=discovery_errors)
     replace(build_context(cluster=cluster), client=MagicMock()).check_health("H17")
     assert run_health_check.call_count == runs
+
+
+@pytest.mark.parametrize(
+    ("name", "settings", "expected"),
+    [
+        ("rke2-snapshot-controller-crd", {}, "was deleted"),
+        ("rke2-snapshot-controller-crd", {"disable": ["rke2-snapshot-controller-crd"]}, ""),
+        ("rke2-snapshot-validation-webhook", {}, ""),
+        ("rke2-ingress-nginx", {}, ""),
+        ("rke2-ingress-nginx", {"ingress-controller": ["traefik,ingress-nginx"]}, "was deleted"),
+        ("rke2-traefik-crd", {}, "was deleted"),
+        ("rke2-traefik-crd", {"ingress-controller": ["none"]}, ""),
+        ("rke2-canal", {}, "was deleted"),
+        ("rancher-vsphere-csi", {"cloud-provider-name": ["rancher-vsphere"]}, "was deleted"),
+    ],
+)
+def test_a_chart_may_vanish_only_if_it_is_disabled_or_retired(
+    monkeypatch, name, settings, expected
+):
+    server = SimpleNamespace(
+        role=CLUSTER.node(S1).role, read_arguments=settings.copy, read_settings=settings.copy
+    )
+    remaining = {"kube-system/rke2-traefik": MagicMock()}
+    monkeypatch.setattr(charts, "get_nodes", lambda _: {S1: server})
+    monkeypatch.setattr(charts, "_query_charts", build_query((remaining, {})))
+    monkeypatch.setattr(charts, "list_pending_charts", lambda *_: [])
+    monkeypatch.setattr(charts, "read_releases", lambda *_: Releases())
+    context = build_context(None)
+    context.baseline["charts"] = {f"kube-system/{name}": {}}
+    assert_failure(run_query(MagicMock(), charts.check_charts(context)), expected)

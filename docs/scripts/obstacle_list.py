@@ -36,8 +36,8 @@ only if another member was already down.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 
-If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions, \
-because a drill that they could refuse needs their answer.
+If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions: \
+only a plain drill goes on without their answer.
 
 ## Accepting an obstacle
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.drills.context import DrillContext
 
-_KINDS: Final = {
+DISRUPTION_KINDS: Final = {
     CommandEffect.STOP: DisruptionKind.STOP,
     CommandEffect.RESTART: DisruptionKind.STOP,
     CommandEffect.KILLALL: DisruptionKind.KILLALL,
@@ -37,10 +37,10 @@ def refuse_if(reason: str | None, hint: str = "") -> None:
         raise DrillRefusedError(Finding(f"the drill is refused: {reason}", hint=hint))
 
 
-def find_disruption_kinds(command: str, node: Node | None = None) -> list[DisruptionKind]:
-    """Return the ways in which a command takes down its node, or else a node of any role."""
-    effects = list_effects(command, [get_rke2_unit_name(node)]) if node else list_effects(command)
-    kinds = (_KINDS[effect] for effect in effects if effect in _KINDS)
+def find_disruption_kinds(command: str, node: Node) -> list[DisruptionKind]:
+    """Return the ways in which a command on this node takes a node down."""
+    effects = list_effects(command, [get_rke2_unit_name(node)])
+    kinds = (DISRUPTION_KINDS[effect] for effect in effects if effect in DISRUPTION_KINDS)
     return list(dict.fromkeys(kinds))
 
 

@@ -49,7 +49,7 @@ def test_quorum_and_api_are_evidenced_just_now(
     """
     verify_quorum(etcd, api, memory)
     # After the reset, every peer rejoins over new connections.
-    require_open_ports(server_ports.blocked.refresh(etcd.cluster.control_planes), record)
+    require_open_ports(server_ports.blocked_for_etcd() + server_ports.blocked_for_api(), record)
     record("observed", [describe_voters(etcd.cluster), "Through the VIP, /readyz answered `ok`."])
 
 

@@ -28,7 +28,7 @@ from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
 from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.drills.safety import _KINDS as DISRUPTION_KINDS
+from rke2_acceptance.drills.safety import DISRUPTION_KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

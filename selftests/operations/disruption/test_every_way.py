@@ -51,7 +51,10 @@ def install_next_release(lab):
 OBSTACLES = {
     Question.WAY_IN: (use_as_jump_hosts, "reaches other nodes through"),
     Question.KILLALL: (partial(inject, "old-killall, database-mounted"), "delete RKE2's data"),
-    Question.QUORUM: (partial(inject, f"etcd-member-down: {THIRD}"), "would lose quorum"),
+    Question.QUORUM: (
+        partial(inject, f"etcd-member-down: {THIRD}"),
+        "would lose quorum|etcd is already down",
+    ),
     Question.OUTAGE: (leave_two_members, "needs both for quorum|1 of 2 left"),
     Question.API: (
         partial(inject, f"api-not-ready: {FIRST}, api-not-ready: {THIRD}"),

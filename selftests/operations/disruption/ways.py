@@ -3,6 +3,7 @@
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from types import SimpleNamespace
 from unittest.mock import MagicMock, patch
 
 from rke2_acceptance.cluster.queries.context import Context
@@ -11,14 +12,13 @@ from rke2_acceptance.components.restore_drill.preflight import require_restore_p
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.command_drill import CommandDrill
+from rke2_acceptance.drills.disruptive_commands import list_effects
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import run_drill
-from rke2_acceptance.drills.safety import find_disruption_kinds
-from rke2_acceptance.operations.disruption.assessment import assess
-from rke2_acceptance.operations.disruption.model import Disruption, Question
-from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
+from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.procedures.rolls.events import EventType
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+from rke2_acceptance.session.changes.server_guard import ServerGuard
 from selftests.drills.refusals.harness import Hosts
 from selftests.operations.restore.harness import AGENT, SECOND, LabClient
 from selftests.operations.rolls.harness import RollLab
@@ -39,6 +39,8 @@ class Outcome:
 
 class Client(LabClient):
     """Adds what drills and rolls need from their client."""
+
+    bastion = SimpleNamespace(list_hosts_behind=lambda _name: ())
 
     @property
     def cluster(self):
@@ -113,10 +115,15 @@ def try_restore_drill(lab):
 
 
 def try_plain_drill(command, lab):
-    (kind,) = find_disruption_kinds(command)
-    disruption = Disruption([lab.cluster.node(SECOND)], kind)
-    result = assess(lab.cluster, Client(lab), disruption, POLICIES[Caller.PLAIN_DRILL])
-    return Outcome(list(map(" ".join, result.refusals.values())), result.notes)
+    outcome = Outcome()
+    guard = ServerGuard(lab.cluster, Client(lab), outcome.warnings.append)
+    guard.measure_before_test()
+    try:
+        guard.admit_commands({lab.cluster.node(SECOND): list_effects(command)})
+    except DrillRefusedError as refusal:
+        outcome.refusals.append(str(refusal))
+    outcome.warnings += guard.warnings
+    return outcome
 
 
 def try_roll(kind, lab):

@@ -253,7 +253,7 @@ def test_the_certificate_decides_once_the_server_answers(
     replies = {" -k ": answer(CA), "--cacert": with_cluster_ca, "/cacerts": with_host_trust}
     outcome = judge_join(name, BY_NAME, replies=replies)
     assert outcome.summary == [f"FAIL tls-san {name}"] * is_rejected
-    (request,) = (request for request in outcome.requests if "--cacert" in repr(request))
+    (request,) = (request for request in outcome.requests if "--cacert " in repr(request))
     assert request.stdin == CA.encode()
     assert ("--connect-to ::rke2.example.com:9345" in request.command) == (name == "agent-1")
 

@@ -35,6 +35,8 @@ HARMLESS = [
     ("H5", EMPTY, r"/server/db/snapshots/\*"),
     ("before.snapshot-copy next.rollback", EMPTY, r"tail -c 32"),
     ("before.configuration next.configuration", EMPTY, r"/etc/hostname"),
+    # Without this reply, every chart counts as installed, so `after` excuses no missing release.
+    ("before.baseline", WAYS, r"owner%3Dhelm"),
     # These commands answer with their exit status, or print only what is wrong.
     ("H1", EMPTY, r"if test -e"),
     ("H13", EMPTY, r"--state=failed|crictl .* version"),

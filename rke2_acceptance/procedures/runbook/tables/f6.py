@@ -29,6 +29,7 @@ GATES: tuple[Gate, ...] = (
         title="etcd has quorum and /readyz through the VIP is ok right now",
         section=f"{_SECTION}, P1",
         stop=_STOP_PRECONDITIONS,
+        queries=("server_ports.blocked_for_etcd", "server_ports.blocked_for_api"),
         depends_on=("F6-1",),
         blocks_next_phase=False,
         verdict_reusable=False,

@@ -134,7 +134,9 @@ def format_status_lines(
             yield from _format_runbook_progress(log, statuses, now, show_all=show_all)
         # While a roll is open, the next step is the roll's, unless a drill needs attention.
         if not has_open_roll or get_drill_advice(log):
-            yield from _format_runbook_advice(log, statuses, disk_full=disk_full)
+            # An open problem must not scroll off the screen.
+            is_brief = bool(cards) and not show_all
+            yield from _format_runbook_advice(log, statuses, disk_full=disk_full, is_brief=is_brief)
     for logged, roll in rolls:
         if show_all:
             yield from _format_roll_table(logged, roll)
@@ -199,14 +201,14 @@ def _list_left_out_of_chosen_phases(graph: TaskGraph) -> set[str]:
 
 
 def _format_runbook_advice(
-    log: LogState, statuses: Sequence[GateStatus], *, disk_full: bool
+    log: LogState, statuses: Sequence[GateStatus], *, disk_full: bool, is_brief: bool = False
 ) -> Iterator[str]:
     """Yield the steps of the runbook that remain and the next one, or that nothing is due."""
     advice = get_advice(statuses, log)
     if advice is None:
         yield describe_completion(log)
         return
-    yield from format_remaining_steps(advice, statuses, log)
+    yield from format_remaining_steps(advice, statuses, log, is_brief=is_brief)
     if impact := describe_impact([*advice.preparation, advice.step]):
         yield from layout.wrap_text("impact: ", f"the command below {impact}")
     for index, line in enumerate([*advice.preparation, *advice.instructions]):

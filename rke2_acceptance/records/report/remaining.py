@@ -133,11 +133,14 @@ def list_remaining_steps(
 
 
 def format_remaining_steps(
-    first: Advice, statuses: Sequence[GateStatus], log: LogState
+    first: Advice, statuses: Sequence[GateStatus], log: LogState, *, is_brief: bool
 ) -> Iterator[str]:
     """Yield a numbered list of the commands that remain, each below what a person does first."""
     steps = list_remaining_steps(first, statuses, log)
     if len(steps) == 1:
+        return
+    if is_brief:
+        yield f"{len(steps)} steps remain; add --all to list them"
         return
     graph = log.build_graph()
     yield ""

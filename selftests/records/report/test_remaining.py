@@ -97,6 +97,13 @@ def test_an_adoption_that_was_stopped_is_finished_instead_of_installing_again():
     ]
 
 
+def test_the_list_needs_the_option_all_while_a_problem_is_open():
+    story = adopt().decide("0.6", "FAIL")
+    assert "steps remain; add --all to list them" in format_status(story)
+    assert OUTAGE_DRILL not in format_status(story)
+    assert OUTAGE_DRILL in "\n".join(format_status_lines(story.log, AT, show_all=True))
+
+
 def test_nothing_is_listed_after_a_failed_drill():
     story = adopt().decide("W-1", "FAIL").decide("B.3", "FAIL")
     assert [step.step for step in list_steps(story)] == ["pytest --gate=B.3"]

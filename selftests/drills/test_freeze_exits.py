@@ -8,7 +8,7 @@ import pytest
 
 from rke2_acceptance.components.nodes.restore_guard import SEAL_DIR
 from rke2_acceptance.lab.components.restore.operator import run_printed_command
-from selftests.drills.killed import SELECTED, drill, lab_and_runners
+from selftests.drills.killed import drill, lab_and_runners
 from selftests.drills.runners import Kill
 from selftests.drills.test_killed_restore import CP01, CP02, CP03, SEALED
 from selftests.session.suite import begin
@@ -67,9 +67,15 @@ def lab_runners(tmp_path):
         yield lab, runners
 
 
+def has_marker(lab):
+    kubectl = "/var/lib/rancher/rke2/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml"
+    return lab.type(CP01, f"{kubectl} -n default get configmaps -o name | grep marker") == 0
+
+
 def clear_latch_and_assert_nothing_remains(operator):
     lab = operator.lab
     assert "The servers have recovered" in operator.run("restore", "status")
+    assert has_marker(lab)
     operator.run_printed("--clear-latch")
     assert lab.inside(lab.stopped) == []
     for host in lab.world.control_planes:
@@ -78,9 +84,7 @@ def clear_latch_and_assert_nothing_remains(operator):
         units = "systemctl list-units --all --plain --no-legend 'rke2-undo-*' 'rke2-drill-*'"
         assert lab.type(host.name, f"{units} | grep .") == 1
     assert (lab.inside(lab.latched), lab.inside(lab.locked)) == ((False, False), False)
-    kubectl = "/var/lib/rancher/rke2/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml"
-    assert lab.type(CP01, f"{kubectl} -n default get configmaps -o name >/tmp/names") == 0
-    assert lab.type(CP01, "grep marker /tmp/names") == 1
+    assert not has_marker(lab)
     assert lab.type("rke-platform01", "systemctl is-active rke2-agent") != 0
 
 
@@ -124,8 +128,9 @@ def test_a_second_restore_joins_no_agent_and_the_drill_then_passes(lab_runners):
     clear_latch_and_assert_nothing_remains(lead)
     assert "touch nothing" not in " ".join(runners.status()).lower()
     assert "FREEZE" not in runners.run("--gate=0.7").text
-    runners.begin_log()
-    ended = runners.run(SELECTED["F6-3"], "--authorize=ada")
+    ended = runners.run("-m", "gate_b or gate_c", "--authorize=ada")
+    assert ended.status == 0, ended.screen
+    ended = runners.run("-m", "destructive", "--authorize=ada")
     assert ended.status == 0, ended.screen
 
 

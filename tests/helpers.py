@@ -240,7 +240,7 @@ def format_taints(taints: Iterable[V1Taint] | None) -> list[str]:
     return [format_taint(taint) for taint in taints or ()]
 
 
-def exclude_replaced_pods(pods: Sequence[V1Pod]) -> list[V1Pod]:
+def exclude_replaced_pods(pods: Sequence[Any]) -> list[Any]:
     """Leave out a workload's evicted and completed pods, unless it has no other pod.
 
     Kubernetes replaces such a pod at once, but keeps listing it, often for months.

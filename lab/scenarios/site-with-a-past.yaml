@@ -11,6 +11,7 @@ faults:
   - past-warnings: {days: 9}
   - past-drops
   - past-rollouts
+  - past-evictions
   - tofu-plan-untracked
   - tools-in-home
   - ceph-monitors: [192.168.96.10, 192.168.96.11, 192.168.96.12]

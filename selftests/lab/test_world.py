@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from rke2_acceptance.lab.model.actions import run_rke2_killall
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT
@@ -23,6 +24,18 @@ def test_the_vip_follows_priority_and_health():
     assert vip_holders(world_at("c", ("supervisor-down", "rke-cp01"))) == ["rke-cp02"]
     assert vip_holders(world_at("b", ("supervisor-down", "rke-cp01"))) == []
     assert vip_holders(world_at("c", ("host-down", "rke-cp01"))) == ["rke-cp02"]
+
+
+def test_killall_raises_the_restart_counts_of_only_its_node():
+    world = world_at("e")
+
+    run_rke2_killall(world, world.hosts["rke-cp02"])
+
+    counts = {
+        pod["spec"]["nodeName"]: pod["status"]["containerStatuses"][0]["restartCount"]
+        for pod in world.objects.select("Pod", labels={"k8s-app": "cilium"})
+    }
+    assert counts == {"rke-cp01": 0, "rke-cp02": 1, "rke-cp03": 0}
 
 
 def test_sigkill_leaves_the_address_behind():

@@ -8,7 +8,7 @@ import pytest
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
 from rke2_acceptance.procedures.gates import Phase
 from selftests.passed import pass_all_before
-from selftests.session.suite import begin, log_lines, verdicts
+from selftests.session.suite import begin, log_lines, suite, verdicts
 
 pytestmark = pytest.mark.thorough
 
@@ -96,3 +96,19 @@ def test_the_past_excuses_nothing_new_in_the_connectivity_test(tmp_path, change,
 
     assert verdicts(reports)["D2.connectivity"] == verdict
     assert text in result.text
+
+
+def test_a_provisioner_that_does_not_return_after_the_uncordon_fails_the_drain(tmp_path):
+    faults = [{"image-pull-fails": "cephcsi"}, {"limit": {"name": "replicas_back", "value": 5}}]
+    scenario = tmp_path / "change.yaml"
+    scenario.write_text(
+        json.dumps({"name": "change", "phase": "g", "healthy": True, "faults": faults})
+    )
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+
+    result = suite(
+        "--lab", f"--scenario={scenario}", f"--reports={reports}", "--gate=W-1", "--authorize=lead"
+    )
+
+    assert verdicts(reports)["W-1"] == "FAIL", result.screen
+    assert "has 2 of 3 replicas ready after rke-platform01 was uncordoned" in result.text

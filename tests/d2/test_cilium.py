@@ -102,7 +102,7 @@ def test_pods_reach_pods_services_and_the_world(
         run.add_note(f"D2.connectivity: {remark}")
     if report.old_namespaces:
         run.add_note(
-            "an earlier connectivity test left pods behind that can fail a drain; remove them: "
+            "an earlier connectivity test left its pods behind; to remove them: "
             f"kubectl delete namespace {' '.join(report.old_namespaces)}"
         )
     require_no_findings(connectivity.check_connectivity_passed(report))

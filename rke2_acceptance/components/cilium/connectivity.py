@@ -46,6 +46,7 @@ from rke2_acceptance.components.cilium.connectivity_history import (
     check_no_new_restarts,
 )
 from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.components.pods.system_components import CILIUM_TEST_NAMESPACE_PREFIX
 from rke2_acceptance.components.preconditions.bastion import query_tool_version
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
@@ -93,7 +94,7 @@ _FAILED_TEST = re.compile(r"Test \[(?P<name>[^\]]+)\]:")
 _FAILED_ACTION = re.compile(r"(?:❌|🟥) (?P<what>\S.*)")
 
 TEST_COMMAND: Final = "cilium connectivity test"
-TEST_NAMESPACE_PREFIX: Final = "cilium-test-"
+TEST_NAMESPACE_PREFIX: Final = CILIUM_TEST_NAMESPACE_PREFIX
 """The prefix of the test's namespaces, such as cilium-test-1 and cilium-test-ccnp1."""
 
 IMAGE_FLAGS: Final = {

@@ -134,7 +134,7 @@ class CiliumHistory(Observer):
         """Return the current restart counts and drop counters."""
         request = objects.build_list_request(self.cluster, PodObject.path_in(SYSTEM_NAMESPACE))
         time, response = yield Uncached((or_unknown(self._query_time()), request))
-        all_pods = self.or_placeholder(
+        all_pods: tuple[Pod, ...] = self.or_placeholder(
             lambda: objects.parse_response(response, parse_pods).pods, ()
         )
         pods = tuple(

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 _MAX_TEXT_LENGTH: Final = 80
 
 SYSTEM_NAMESPACE: Final = "kube-system"
+CILIUM_TEST_NAMESPACE_PREFIX: Final = "cilium-test-"
+"""The prefix of the connectivity test's namespaces, such as cilium-test-1 and cilium-test-ccnp1."""
 _KUBECTL: Final = f"kubectl -n {SYSTEM_NAMESPACE}"
 
 

@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.components.nodes.journal import read_journal
+from rke2_acceptance.components.pods.system_components import CILIUM_TEST_NAMESPACE_PREFIX
 from rke2_acceptance.components.workers.agents import build_node_finding
 from rke2_acceptance.drills.units import (
     TransientUnit,
@@ -247,6 +248,9 @@ def _find_pod_controllers(
     for pod in pods:
         # A Job's pods run to completion, so their number means nothing here.
         if (owner := pod.controller) is None or owner.kind == "Job":
+            continue
+        # The pods that a connectivity test leaves behind serve nobody, and are tied to each other.
+        if pod.namespace.startswith(CILIUM_TEST_NAMESPACE_PREFIX):
             continue
         parent = by_uid[owner.uid].controller if owner.uid in by_uid else None
         if parent and parent.kind == "Deployment":

@@ -169,6 +169,12 @@ def test_a_waiting_replica_must_return_after_the_uncordon():
     assert "has 1 of 2 replicas ready after rke-platform01 was uncordoned" in finding
 
 
+def test_the_leftovers_of_a_connectivity_test_need_not_move():
+    leftover = replace(WEB, namespace="cilium-test-1")
+
+    assert check_rescheduled(make_controller(ready=0), pods=[], evicted=[leftover]) == ()
+
+
 def test_a_statefulset_that_an_operator_owns_is_counted():
     operator = OwnerReference("Prometheus", "main", "p", controller=True)
     workload = make_controller(StatefulSet, "s", desired=1, ready=1, owners=[operator])

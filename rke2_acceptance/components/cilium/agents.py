@@ -8,8 +8,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
-AGENT_LOGS: Final = "kubectl -n kube-system logs -l k8s-app=cilium"
-OPERATOR_LOGS: Final = "kubectl -n kube-system logs -l io.cilium/app=operator"
+AGENT_LOGS: Final = "kubectl -n kube-system logs -l k8s-app=cilium --tail=200"
+OPERATOR_LOGS: Final = "kubectl -n kube-system logs -l io.cilium/app=operator --tail=200"
 SHOW_CILIUM_CONFIG: Final = "kubectl -n kube-system get cm cilium-config -o yaml"
 
 

@@ -279,7 +279,7 @@ def check_no_new_log_errors(
         return ()
     details = [excerpt(line) for line in list(dict.fromkeys(lines))[:_MAX_QUOTED_LINES]]
     message = "Cilium logged errors or warnings that are not dated before the connectivity test"
-    return (Finding(message, details=details, hint=Diagnose(f"{AGENT_LOGS} --prefix --tail=200")),)
+    return (Finding(message, details=details, hint=Diagnose(AGENT_LOGS)),)
 
 
 def _is_older(line: str, start: datetime) -> bool:

@@ -62,7 +62,7 @@ ProtoCount = Count | Annotated[str, Meta(pattern=r"\A[0-9]{1,20}\Z")]
 
 _NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 _UNHEALTHY = re.compile(r"(?:Error: )?not healthy", re.MULTILINE)
-_RELAY_LOGS = "kubectl -n kube-system logs -l k8s-app=hubble-relay"
+_RELAY_LOGS = "kubectl -n kube-system logs -l k8s-app=hubble-relay --tail=200"
 _MAX_EXAMPLE_FLOWS = 5
 
 

@@ -222,7 +222,11 @@ not_breaking:
     faults:
       [connectivity-fails, connectivity-skips, connectivity-without, connectivity-filtered,
        connectivity-hangs, connectivity-killed, connectivity-single-node, connectivity-silent,
-       connectivity-old, connectivity-retries]
+       connectivity-old, connectivity-retries, connectivity-restart]
+  - reason: They are the traces of ordinary use on a healthy cluster.
+    faults:
+      [cluster-age, past-reboot, past-warnings, past-drops, past-rollouts, past-evictions,
+       tofu-plan-untracked, tools-in-home, ceph-monitors]
   - reason: >-
       RKE2's configuration files differ from the design. RKE2 reads them only when it starts, so
       the running server is unaffected.

@@ -105,7 +105,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.availability.timeline import TimelineMark
     from rke2_acceptance.drills.command_drill import CommandDrill
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.drills.health import HealthChecks
+    from rke2_acceptance.drills.health import DisruptionKind, HealthChecks
     from rke2_acceptance.drills.locks import DrillLocks
     from rke2_acceptance.drills.placeholders import make_placeholder_node
     from rke2_acceptance.drills.read_only_context import ReadOnlyContext, StepLogger
@@ -138,7 +138,7 @@ else:
         "rke2_acceptance.drills.availability.timeline": ["TimelineMark"],
         "rke2_acceptance.drills.command_drill": ["CommandDrill"],
         "rke2_acceptance.drills.context": ["DrillContext"],
-        "rke2_acceptance.drills.health": ["HealthChecks"],
+        "rke2_acceptance.drills.health": ["DisruptionKind", "HealthChecks"],
         "rke2_acceptance.drills.locks": ["DrillLocks"],
         "rke2_acceptance.drills.placeholders": ["make_placeholder_node"],
         "rke2_acceptance.drills.read_only_context": ["ReadOnlyContext", "StepLogger"],
@@ -183,6 +183,7 @@ __all__ = [
     "ConnectionRejected",
     "Context",
     "Diagnose",
+    "DisruptionKind",
     "Drill",
     "DrillContext",
     "DrillLocks",

@@ -60,7 +60,6 @@ def test_no_other_module_computes_a_majority():
     [
         "operations.disruption.control_plane",
         "operations.roll_checks.skips",
-        "components.etcd.etcd",
         "components.etcd.spare_quorum",
         "operations.health.repair_filter",
         "operations.restore.overwrite",

@@ -51,6 +51,13 @@ def test_cilium_status_is_good_on_every_node(
     STOP: missing cilium-ds pod on any node.
     """
     poll_status, poll_nodes = cilium_status.report.polling(), nodes.via_api.polling()
+    # E.5 tested the tunnel before the workers joined.
+    poll_tunnel = cilium_lan.tunnel.polling()
+
+    def check_tunnel() -> Findings:
+        findings = check_tunnel_in_use(poll_tunnel(), cluster)
+        record("remarks", [finding for finding in findings if get_level(finding) is Level.WARN])
+        return combine_findings(findings, ())
 
     def check() -> Findings:
         status, registered = poll_status(), poll_nodes()
@@ -59,6 +66,7 @@ def test_cilium_status_is_good_on_every_node(
         return check_all(
             lambda: check_cilium_status(status, registered, cluster),
             lambda: check_agent_on_every_node(status, cluster),
+            check_tunnel,
         )
 
     require_no_findings(
@@ -70,19 +78,6 @@ def test_cilium_status_is_good_on_every_node(
         check_rollout_completes_in_time(
             rollouts.cilium.polling(), cluster, wait, cilium_start_policy(cluster.limits)
         )
-    )
-    # E.5 tested the tunnel before the workers joined.
-    poll_tunnel = cilium_lan.tunnel.polling()
-
-    def check_tunnel() -> Findings:
-        findings = check_tunnel_in_use(poll_tunnel(), cluster)
-        if warnings := [finding for finding in findings if get_level(finding) is Level.WARN]:
-            record("remarks", warnings)
-        return combine_findings(findings, ())
-
-    policy = cilium_start_policy(cluster.limits)
-    require_no_findings(
-        check_eventually(check_tunnel, wait, policy, "the tunnel reaches each node")
     )
 
 

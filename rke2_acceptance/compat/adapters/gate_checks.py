@@ -18,6 +18,8 @@ from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, OPERATOR_LOGS
+from rke2_acceptance.components.etcd.etcd import Membership, check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.nodes.readiness import (
     CILIUM_NOT_READY_TAINT,
     build_unregistered_finding,
@@ -311,3 +313,14 @@ def summarize_bastion_state(state: BastionState) -> dict[str, Any]:
         {} if isinstance(hosts, Unknown) else hosts.provenance if hosts else {"there": False}
     )
     return summarize_bastion_setup(state) | {"hosts.json": provenance}
+
+
+def check_etcd_tolerates_member_loss(membership: Membership, cluster: Cluster) -> Findings:
+    """Return findings unless every server has a healthy voter and quorum survives losing one."""
+    findings = check_etcd_voter_on_every_server(membership, cluster)
+    voters = len(cluster.etcd_nodes)
+    needed = count_quorum(min_voters=voters)
+    if findings or voters - 1 >= needed:
+        return findings
+    observed = f"etcd has {voters} healthy voting members and needs {needed} for quorum"
+    return (Finding(observed, expected="so no server may be stopped"),)

@@ -323,7 +323,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "listing_of": "get_member_list",
         "parse_health": "parse_endpoint_health",
         "parse_listing": "parse_member_list",
-        "survives_without_one": "check_etcd_tolerates_member_loss",
+        "survives_without_one": "compat.adapters.gate_checks:check_etcd_tolerates_member_loss",
         "voters_on_every_control_plane": "check_etcd_voter_on_every_server",
         "voters_where_applied": "check_etcd_voters_where_applied",
     },

@@ -46,7 +46,6 @@ from rke2_acceptance.components.etcd.etcdctl import (
     require_valid_etcd_ids,
     run_etcdctl,
 )
-from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 
 if TYPE_CHECKING:
@@ -243,17 +242,6 @@ def check_etcd_voters_where_applied(
     return combine_findings(
         findings, (*unreachable.values(), *_list_inconclusive_reasons(membership, required))
     )
-
-
-def check_etcd_tolerates_member_loss(membership: Membership, cluster: Cluster) -> Findings:
-    """Return findings unless every server has a healthy voter and quorum survives losing one."""
-    findings = check_etcd_voter_on_every_server(membership, cluster)
-    voters = len(cluster.etcd_nodes)
-    needed = count_quorum(min_voters=voters)
-    if findings or voters - 1 >= needed:
-        return findings
-    observed = f"etcd has {voters} healthy voting members and needs {needed} for quorum"
-    return (Finding(observed, expected="so no server may be stopped"),)
 
 
 def merge_alarm_findings(findings: Findings) -> Findings:

@@ -6,6 +6,7 @@ from functools import cached_property
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from rke2_acceptance.cluster.inventory.drill_targets import find_reason_not_to_stop
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.metrics import Metrics
@@ -239,7 +240,9 @@ def ask_drill(situation):
     views += tuple(etcd.NodeEtcdView(name, NO_ANSWER, NO_ANSWER) for name in situation.stopped)
     with suppress(InconclusiveError):
         membership = etcd.Membership(views, None)
-        return not etcd.check_etcd_tolerates_member_loss(membership, situation.cluster)
+        findings = etcd.check_etcd_voter_on_every_server(membership, situation.cluster)
+        target = situation.cluster.etcd_nodes[-1]
+        return not (findings or find_reason_not_to_stop(target, situation.cluster))
     return False
 
 

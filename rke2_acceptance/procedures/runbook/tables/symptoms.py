@@ -74,7 +74,7 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
 }
 _CAUSES_IF_INCONCLUSIVE: Final[dict[str, tuple[str, ...]]] = {
     "E.5": (Cause.CILIUM_AGENT.on(), "E.3 {node}"),
-    "D2.netpol": (Cause.HUBBLE_RELAY, Cause.CILIUM_AGENT),
+    "D2.netpol": (Cause.HUBBLE_RELAY, Cause.CILIUM_AGENT, "D2.status"),
     "F1.d": ("F1.gw", "F1.ping"),
     "G.2": ("G.1",),
     "G.5": ("G.1",),

@@ -79,7 +79,7 @@ def create_resource_cgroups(unit: str, *, for_kubelet: bool) -> tuple[Path, ...]
             for setting in (group / "cpuset.cpus", group / "cpuset.mems"):
                 if setting.exists():
                     setting.write_text((group.parent / setting.name).read_text())
-        if for_kubelet and (lab_group / "cpu.shares").exists():
+        if (lab_group / "cpu.shares").exists():
             (lab_group / "cpu.shares").write_text(f"{_CPU_SHARES}\n")
         groups.append(lab_group / unit)
     return tuple(groups)

@@ -39,9 +39,9 @@ def pytest_configure(config: pytest.Config) -> None:
         return
     directories = [_TESTS_DIR, *_list_gate_directories(config)]
     paths = _list_paths(config)
-    if config.inipath and not (config.option.lab or config.option.inventory):
+    if not (config.option.lab or config.option.inventory):
         # This may be a subdirectory of another project, whose tests are elsewhere.
-        paths.append(config.inipath.parent.resolve())
+        paths += _list_project_roots(config)
     if not any(_has_test_files(config, path, directories) for path in paths):
         config.args.insert(0, str(_TESTS_DIR))
         config.stash[_SUITE_DIRECTORIES] = directories
@@ -114,6 +114,13 @@ def list_selected_markers(config: pytest.Config) -> list[str]:
 def _list_paths(config: pytest.Config) -> list[Path]:
     """Return the absolute paths from which pytest collects tests."""
     return [Path(config.invocation_params.dir, argument).resolve() for argument in config.args]
+
+
+def _list_project_roots(config: pytest.Config) -> list[Path]:
+    """Return pytest's root directory, and that of the Git checkout in which the run starts."""
+    start = config.invocation_params.dir.resolve()
+    checkouts = [path for path in (start, *start.parents) if os.path.lexists(path / ".git")]
+    return [config.rootpath.resolve(), *checkouts[:1]]
 
 
 def _names_cluster(config: pytest.Config) -> bool:

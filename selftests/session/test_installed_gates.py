@@ -47,9 +47,11 @@ def test_files_that_pytest_would_skip_are_not_another_project(tmp_path):
         ({"db_test.py": "def test_read(): assert True"}, ".", 5),
         ({"pytest.ini": "[pytest]\npython_files = db.py", "db.py": DESTRUCTIVE_TEST}, ".", 0),
         ({"pytest.ini": "", "test_db.py": DESTRUCTIVE_TEST, "docs/index.md": ""}, "docs", 5),
+        ({"setup.py": "", "test_db.py": DESTRUCTIVE_TEST, "docs/index.md": ""}, "docs", 5),
+        ({".git/HEAD": "", "test_db.py": DESTRUCTIVE_TEST, "docs/index.md": ""}, "docs", 5),
         ({"conftest.py": YAML_COLLECTOR, "cases.yaml": ""}, ".", 5),
     ],
-    ids=["marked", "unmarked", "other-names", "subdirectory", "other-collector"],
+    ids=["marked", "unmarked", "other-names", "subdirectory", "setup-py", "git", "other-collector"],
 )
 def test_another_project_never_selects_the_drills(tmp_path, files, directory, status):
     write_files(tmp_path, files)

@@ -93,9 +93,9 @@ def join_abbreviated(items: Sequence[str]) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def has_abbreviated_list(text: str) -> bool:
-    """Return whether the text only counts some items of a list, as the two functions above do."""
-    return any(
+def is_abbreviated(text: str) -> bool:
+    """Return whether the text was shortened, or only counts some of the items of a list."""
+    return "…" in text or any(
         first.isdigit() and second.startswith("more") for first, second in pairwise(text.split())
     )
 

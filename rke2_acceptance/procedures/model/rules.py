@@ -59,6 +59,7 @@ class Rules:
         probe_secret_gate: The gate that creates a Secret, which a later run may have to remove.
         test_volume_name: The name of the sandbox in which several gates share a test volume.
         attested_plans: For a gate that attests a saved plan, the gate that checks that plan.
+        verified_attestations: The gates whose attestation names what they then check.
         full_history_gates: The gates whose verdicts depend on all of their earlier records.
         partly_attested_gates: The gates that an adoption measures as far as possible, while their
             history is attested.
@@ -90,6 +91,7 @@ class Rules:
     probe_secret_gate: str | None = None
     test_volume_name: str = "volume"
     attested_plans: Mapping[str, str] = MappingProxyType({})
+    verified_attestations: tuple[str, ...] = ()
     full_history_gates: tuple[str, ...] = ()
     partly_attested_gates: tuple[str, ...] = ()
     server_stopping_gates: tuple[str, ...] = ()

@@ -131,6 +131,7 @@ class _BringUpRules(Rules):
     probe_secret_gate = "0.8"
     test_volume_name = "F2.volume"
     attested_plans = MappingProxyType({"F0.apply": "F0.plan"})
+    verified_attestations = ("F0.apply", "F1.a")
     full_history_gates = ("F2.enc-i", "G.3")
     partly_attested_gates = ("E.1", "F2.enc-i", "G.3")
     server_stopping_gates = ("C.6", "F6-2", "F6-3", "F6-2R")

@@ -15,6 +15,7 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 
 if TYPE_CHECKING:
+    from rke2_acceptance.records.applylog.canonical_json import JSON
     from rke2_acceptance.records.applylog.record import GateRecord
 
 DECLARED_FIELD: Final = "declared"
@@ -83,7 +84,7 @@ def describe_changed_gates(current: Declarations, logged: Declarations) -> dict[
     return notes
 
 
-def get_code_digest(record: GateRecord) -> object:
+def get_code_digest(record: GateRecord) -> JSON:
     """Return the digest of the code that a record comes from. An unedited gate logs none."""
     return record.facts.get(DIGEST_FACT, "released" if gates.is_built_in(record.gate) else None)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
-from rke2_acceptance.common.messages.text import has_abbreviated_list
+from rke2_acceptance.common.messages.text import is_abbreviated
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
@@ -54,7 +54,7 @@ def _list_differences(run: RunState, attempt: GateAttempt, earlier: GateRecord) 
     ):
         yield "its findings have changed"
     if has_omissions(found) or has_omissions(earlier.found):
-        yield "its findings are too many to be compared in full"
+        yield "its findings are too long to be compared in full"
     if acceptances.get_plan_digest(attempt.facts) != acceptances.get_plan_digest(earlier.facts):
         yield "it was given for a plan with another SHA-256"
     if attempt.facts.get(DIGEST_FACT) != earlier.facts.get(DIGEST_FACT):
@@ -79,7 +79,7 @@ def has_omissions(found: Mapping[str, Any]) -> bool:
     entries = map(dict_or_empty, list_or_empty(found.get("findings")))
     lists = [found.get("unchecked"), *(entry.get("rows") for entry in entries)]
     is_cut = any(len(list_or_empty(items)) >= MAX_LOGGED_ITEMS for items in lists)
-    return is_cut or "more" in found or has_abbreviated_list(str(_list_observations(found)))
+    return is_cut or "more" in found or is_abbreviated(str(_list_observations(found)))
 
 
 def find_restore_obstacle(run: RunState, gate: Gate) -> Finding | None:

@@ -11,6 +11,7 @@ from rke2_acceptance.common.messages.text import shorten
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.records.applylog import evidence
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
+from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.describe import Attestation, format_evidence_lines
 from rke2_acceptance.session.checks import subprocesses
 from rke2_acceptance.session.marks import IS_NESTED
@@ -166,7 +167,9 @@ def _build_junit_properties(record: GateRecord) -> list[tuple[str, object]]:
 
 
 def _list_attestation_properties(record: GateRecord) -> Iterator[tuple[str, str]]:
-    """Yield the JUnit properties that say who attested or accepted a gate, when, and why."""
+    """Yield the JUnit properties that say who attested or accepted a gate, and mark an edit."""
+    if DIGEST_FACT in record.facts and "deviation" in record.facts:
+        yield "deviation", str(record.facts["deviation"])
     if acceptance := record.acceptance:
         yield "accepted_by", acceptance.name
         yield "accepted_at", format_timestamp(acceptance.at)

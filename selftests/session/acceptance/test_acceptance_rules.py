@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, combine_findings, format_findings
 from rke2_acceptance.cluster.queries.milestones import INSPECTED_AFTERWARDS, LOCKING, RECOVERED
+from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.causes import HAZARDS, Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.common.messages.text import format_first_names, join_abbreviated
@@ -179,6 +180,7 @@ def test_any_change_but_that_of_the_advice_ends_an_acceptance(site, findings, op
     [
         list(map(str, range(51))),
         [Finding("wrong", details=map(str, range(51)))],
+        [excerpt("long " * 200)],
         [join_abbreviated("abcdefg")],
         [format_first_names("abcdefg", 3)],
     ],
@@ -234,6 +236,19 @@ def test_a_drill_is_accepted_only_once_the_cluster_has_recovered(site):
     assert "has recovered" in site.accept("W-2")
     site.run.log_step(INSPECTED_AFTERWARDS, gate="W-2", of=site.ledger.run, state="done")
     assert not site.accept("W-2")
+
+
+@pytest.mark.parametrize("gate_id", ["F0.apply", "F1.a"])
+@pytest.mark.parametrize("code", [FindingCode.SIGN_OFF_REQUIRED, FindingCode.ATTESTATION_REJECTED])
+def test_an_acceptance_does_not_replace_an_attestation_that_is_verified(site, gate_id, code):
+    site.measure(gate_id, Finding("no attestation", code=code), error=InconclusiveError)
+    assert f"--attest='{gate_id}=TEXT'" in site.accept(gate_id)
+
+
+def test_attesting_another_address_does_not_hide_a_duplicate(site):
+    site.measure("F1.a", Finding("in use").copy_with(shows=Cause.DUPLICATE_ADDRESS))
+    site.measure("F1.a", "the addresses differ")
+    assert "duplicate address" in site.accept("F1.a")
 
 
 def test_a_drill_that_was_started_again_is_not_accepted(site):

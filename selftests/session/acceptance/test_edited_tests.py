@@ -58,9 +58,10 @@ def test_a_pass_after_an_edit_is_marked_until_the_released_test_passes(tmp_path)
 
     assert run(f"--scenario={scenario}").status == 1
     for note in ("changed between its FAIL and this PASS", "has passed with an edited test"):
-        edited = run(f"--scenario={scenario}", cwd=tmp_path, fresh=True)
+        edited = run(f"--scenario={scenario}", "--junitxml=junit.xml", cwd=tmp_path, fresh=True)
         assert edited.status == 0
         assert note in edited.text
+        assert note in (tmp_path / "junit.xml").read_text()
         deviations = [line for line in log_lines(reports) if line["kind"] == "deviation"]
         assert note in deviations[-1]["deviation"]
     assert all("comes from an edited test" in text for text in read_summaries())

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import HAZARDS
 from rke2_acceptance.common.messages.text import join_abbreviated
-from rke2_acceptance.records.applylog.legacy_text import has_interrupted_result
+from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, has_interrupted_result
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.canonical_json import JSON
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
+
+_ATTESTATION_CODES: Final = {FindingCode.SIGN_OFF_REQUIRED, FindingCode.ATTESTATION_REJECTED}
 
 
 class AcceptanceRefusedError(Exception):
@@ -110,6 +113,12 @@ def _check_record(gate: Gate, record: GateRecord, log: LogState) -> Iterator[str
         yield "its test was skipped, so it has no result. Run the gate first."
     if gate.about_cluster and (record.identity is None or current.unidentified_line):
         yield "the cluster could not be identified. Run the gate again once a server responds."
+    lacks_attestation = not _ATTESTATION_CODES.isdisjoint(get_finding_codes(record))
+    if lacks_attestation and gate.id in log.rules.verified_attestations:
+        yield (
+            "it checks nothing without a valid attestation. Run it with "
+            f"--gate={gate.id} --attest='{gate.id}=TEXT' instead."
+        )
     is_plan = gate.id in log.rules.attested_plans.values()
     if is_plan and not (
         get_plan_digest(record.facts)
@@ -122,5 +131,5 @@ def _check_record(gate: Gate, record: GateRecord, log: LogState) -> Iterator[str
     if gate.drill and not has_recovered(gate, log):
         yield (
             "the log does not show that the cluster has recovered. Repair it, and run "
-            f"--gate={log.rules.membership_gate}, which also checks what the drill has left."
+            f"`-m {gate.phase.marker}` without --authorize, which checks what the drill has left."
         )

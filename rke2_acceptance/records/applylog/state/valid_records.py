@@ -198,9 +198,13 @@ class ValidRecords:
 
     def _track_hazards(self, record: GateRecord) -> None:
         """Remember the record's hazards, so that a later inconclusive result cannot hide them."""
-        if not record.measured_verdict.satisfies_dependents and (hazards := list_hazards(record)):
+        has_passed = record.measured_verdict.satisfies_dependents
+        is_complete = record.measured_verdict is Verdict.FAIL and "unchecked" not in record.found
+        # With another attestation, such a gate has measured something else.
+        is_comparable = record.gate not in gates.get_rules(record.gate).verified_attestations
+        if not has_passed and (hazards := list_hazards(record)):
             self.hazards[record.key] = hazards
-        elif record.measured_verdict is not Verdict.UNKNOWN and "unchecked" not in record.found:
+        elif has_passed or (is_complete and is_comparable):
             self.hazards.pop(record.key, None)
 
 

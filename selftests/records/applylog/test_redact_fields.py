@@ -144,3 +144,9 @@ def test_text_around_a_secret_is_kept():
     ]
     assert redact(HIDDEN["mysql"]) == f"mysql -u root -p{REDACTED_MARKER} db"
     assert redact(HIDDEN["a property"]) == f'<property name="password" value="{REDACTED_MARKER}"/>'
+
+
+def test_a_ceph_key_of_the_type_aes256k_is_hidden():
+    key = "AgDAdINqBQAAACAAYW4gaW52ZW50ZWQga2V5IG9mIDMyIGJ5dGVzIC4uLi4="
+    line = "auth: error setting modifier for [client.csi] type=key val={}: Malformed input"
+    assert redact(line.format(key)) == line.format(REDACTED_MARKER)

@@ -259,6 +259,12 @@ REDACTION_RULES = (
     build_prefix_rule(r"(?i)((?:set-)?cookie2?:[ \t]*+)(?!\[redacted\])[^\r\n]++", "cookie"),
     # A Ceph key.
     Rule(re.compile(r"(?<![A-Za-z0-9+/])AQ[A-Za-z0-9+/]{36}=="), REDACTED_MARKER, ("aq",)),
+    # A Ceph key of the type aes256k.
+    Rule(
+        re.compile(r"(?<![A-Za-z0-9+/])Ag[A-D][A-Za-z0-9+/]{56}="),
+        REDACTED_MARKER,
+        ("aga", "agb", "agc", "agd"),
+    ),
     # A truncated Ceph key, which is recognizable because keys start with their creation time.
     Rule(
         re.compile(

@@ -42,6 +42,12 @@ ceph-pool-missing:
   repair: Compare the class's `pool` with `ceph osd pool ls` on a Ceph host. Have the pool created and initialized, or correct the class.
   effects: [changes-etcd]
   source: rook/rook#7362
+ceph-not-supported:
+  match: ['(?<!connecting failed: )(rados|rbd): ret=-95\b']
+  meaning: Ceph does not support the operation, usually because the pool is erasure-coded, or because Ceph is too old for the driver
+  repair: Read `ceph osd pool ls detail` and `ceph versions` on a Ceph host. The class's `pool` must be replicated. An erasure-coded pool can only be its `dataPool`, with overwrites allowed. A class has to be created again to change its parameters.
+  effects: [changes-etcd]
+  source: rook/rook#7188
 ceph-secret-incomplete:
   match: ['provided secret is empty|missing (id|key) field \S+ in secrets|stage secrets cannot be nil']
   meaning: the Ceph driver gets no Secret for this operation, or one without userID and userKey
@@ -51,7 +57,7 @@ ceph-secret-incomplete:
 ceph-connection-settings:
   match: ['connecting failed: rados: ret=-(2|5|22)\b']
   meaning: the Ceph client cannot use the monitors' addresses or the key that it was given
-  repair: Check that each monitor in csiConfig is an address or a name that resolves, and that the key in the Secret is whole and was encoded in base64 exactly once.
+  repair: Check that each monitor in csiConfig is an address or a name that resolves, and that the key in the Secret is whole and was encoded in base64 exactly once. A key of the type aes256k needs a driver whose Ceph libraries know that type.
   effects: [changes-etcd]
   source: ceph/ceph-csi:internal/util/conn_pool.go
 
@@ -76,6 +82,12 @@ ceph-image-features:
   repair: Use only `layering` in the StorageClass's imageFeatures, which applies to new volumes, or use a newer kernel.
   effects: [changes-etcd]
   source: ceph/ceph-csi:internal/rbd/nodeserver.go
+ceph-device-missing:
+  match: ['mapping succeeded but \S+ is not accessible']
+  meaning: the kernel has mapped the RBD image, but its device does not appear in the node plugin's /dev
+  repair: Check that the node plugin mounts the host's /dev. If the node is itself a container, such as one of LXC, new devices do not appear in it, so use a virtual machine.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi#4050
 ceph-map-failed:
   match: ['rbd: map failed']
   meaning: the node cannot map the RBD image, for example because its kernel lacks a feature that Ceph requires
@@ -93,7 +105,7 @@ ceph-secret-unreadable:
   effects: [changes-etcd]
   source: kubernetes-csi/external-provisioner:pkg/controller/controller.go
 ceph-invalid-parameter:
-  match: ['code = invalidargument', 'rbd: ret=-(22|95)\b']
+  match: ['code = invalidargument', '(rados|rbd): ret=-22\b']
   logs: []
   meaning: the driver or Ceph rejects a parameter of the StorageClass or of the claim
   repair: Correct what the error names. If it names nothing, check imageFeatures and the pool, because an erasure-coded pool can only be a dataPool, with overwrites allowed. A class has to be created again to change its parameters.

@@ -43,6 +43,11 @@ def find_best_line(*messages, minutes_apart=1):
         ("connecting failed: rados: ret=-22, Invalid argument", "connection-settings"),
         ("connecting failed: rados: ret=-110, Connection timed out", "unreachable"),
         ("failed to create rbd image: rbd: ret=-122, Disk quota exceeded", "full"),
+        ("code = Internal desc = rados: ret=-95, Operation not supported", "not-supported"),
+        (
+            "mapping succeeded but /dev/rbd5 is not accessible\nrbd: map failed: (22)",
+            "device-missing",
+        ),
         (NO_POOL, "pool-missing"),
         ("code = InvalidArgument desc = failed to fetch monitor list", "cluster-id"),
         ("code = InvalidArgument desc = provided secret is empty", "secret-incomplete"),

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 _TIMEOUT_STATUSES: Final = frozenset({110, 124})
 _BLOCKING_FLAGS: Final = frozenset({"pauserd", "pausewr", "full"})
 """With one of these flags on the cluster or on the pool, the creation of an image hangs."""
+_ERASURE_CODED_TYPE: Final = 3
 
 
 class _Address(JsonModel, frozen=True):
@@ -52,9 +53,19 @@ class _Osd(_Daemon, frozen=True):
     up: int
 
 
-class _Pool(JsonModel, frozen=True, rename=None):
+class Pool(JsonModel, frozen=True, rename=None):
+    """One pool in `ceph osd dump`."""
+
     pool_name: str
     flags_names: str = ""
+    type: int = 1
+    min_size: int = 1
+    write_tier: int = -1
+
+    @property
+    def is_erasure_coded(self) -> bool:
+        """Return whether clients write to an erasure-coded pool, without a cache tier before it."""
+        return self.type == _ERASURE_CODED_TYPE and self.write_tier < 0
 
 
 class _MonitorDump(JsonModel, frozen=True):
@@ -63,7 +74,7 @@ class _MonitorDump(JsonModel, frozen=True):
 
 class _OsdDump(JsonModel, frozen=True):
     fsid: str
-    pools: tuple[_Pool, ...]
+    pools: tuple[Pool, ...]
     osds: tuple[_Osd, ...]
     flags: str = ""
 
@@ -72,7 +83,9 @@ class OsdMap(NamedTuple):
     """What `ceph osd dump` says about the cluster."""
 
     fsid: str
-    pool_flags: Mapping[str, frozenset[str]]  # by pool, including the flags of the whole cluster
+    flags: Sequence[str]
+    pools: Mapping[str, Pool]
+    osds_up: int
     ports: Mapping[str, Sequence[int]]  # the public ports of the OSDs that are up, by address
 
     def list_targets(self) -> list[str]:
@@ -162,11 +175,9 @@ def parse_osd_dump(text: str) -> OsdMap:
     for osd in dump.osds:
         for address, port in _list_endpoints(osd) if osd.up else ():
             ports[address].append(port)
-    pool_flags = {
-        pool.pool_name: frozenset(f"{dump.flags},{pool.flags_names}".split(","))
-        for pool in dump.pools
-    }
-    return OsdMap(dump.fsid, pool_flags, dict(ports))
+    pools = {pool.pool_name: pool for pool in dump.pools}
+    osds_up = sum(1 for osd in dump.osds if osd.up)
+    return OsdMap(dump.fsid, dump.flags.split(","), pools, osds_up, dict(ports))
 
 
 def _list_endpoints(daemon: _Daemon) -> list[tuple[str, int]]:
@@ -183,9 +194,11 @@ def _list_endpoints(daemon: _Daemon) -> list[tuple[str, int]]:
     return [endpoint for endpoint in endpoints if ":" not in endpoint[0]] or endpoints
 
 
-def check_pool_usable(ceph: CephCluster, pool: str) -> Iterator[Finding]:
-    """Yield a finding if the pool does not exist or accepts no writes."""
-    pools = ceph.osd_map.pool_flags
+def check_pool_usable(
+    ceph: CephCluster, pool: str, *, is_data_pool: bool = False
+) -> Iterator[Finding]:
+    """Yield a finding if the pool does not exist, accepts no writes or cannot hold images."""
+    pools = ceph.osd_map.pools
     if pool not in pools:
         names = [excerpt(name) for name in pools] or ["no pool"]
         yield Finding(
@@ -196,11 +209,34 @@ def check_pool_usable(ceph: CephCluster, pool: str) -> Iterator[Finding]:
                 "storageclass.yaml and in the inventory"
             ),
         )
-    elif flags := sorted(pools[pool] & _BLOCKING_FLAGS):
+        return
+    settings = pools[pool]
+    all_flags = {*ceph.osd_map.flags, *settings.flags_names.split(",")}
+    if flags := sorted(all_flags & _BLOCKING_FLAGS):
         yield Finding(
             f"the pool {excerpt(pool)} is full or paused",
             details=[f"its flags include {', '.join(flags)}"],
             hint=Diagnose("on a Ceph host: ceph health detail"),
+        )
+    # If no OSD is up, `check_osds_reachable` says so.
+    if 0 < ceph.osd_map.osds_up < settings.min_size:
+        yield Finding(
+            f"too few OSDs are up for the pool {excerpt(pool)}, so volumes would hang",
+            details=[f"{ceph.osd_map.osds_up} up, but the pool's min_size is {settings.min_size}"],
+            hint=Diagnose("on a Ceph host: ceph osd tree"),
+        )
+    if settings.is_erasure_coded and not is_data_pool:
+        yield Finding(
+            f"the pool {excerpt(pool)} is erasure-coded, so it cannot hold an image's metadata",
+            hint=Fix(
+                "name a replicated pool as `pool` in storageclass.yaml and in the inventory; this "
+                "one can be the class's `dataPool`"
+            ),
+        )
+    elif settings.is_erasure_coded and "ec_overwrites" not in all_flags:
+        yield Finding(
+            f"the erasure-coded data pool {excerpt(pool)} does not allow overwrites",
+            hint=Fix("have Ceph's administrator set `allow_ec_overwrites` for it, which RBD needs"),
         )
 
 

@@ -65,7 +65,10 @@ def test_a_healthy_ceph_passes(port):
         (VALUES.replace("2222", "2223"), "not Ceph's fsid"),
         (VALUES.replace("0.1:", "0.2:"), "no monitor at `127.0.0.2`"),
         (VALUES.replace("6789", "6798"), "no monitor at `127.0.0.1:6798`"),
-        (VALUES + "pool: other\n", "no pool `other`"),
+        (VALUES + "storageClass: {pool: other}\n", "no pool `other`"),
+        (VALUES + "---\nparameters: {pool: other}\n", "no pool `other`"),
+        (VALUES + "parameters: {dataPool: other}\n", "no pool `other`"),
+        ("monitors: ['[v2:127.0.0.1:3300]', '[v2:127.0.0.2:3300]']", "no monitor at `127.0.0.2`"),
     ],
 )
 def test_settings_that_differ_from_ceph_fail(values, message):
@@ -79,12 +82,42 @@ def test_settings_that_differ_from_ceph_fail(values, message):
         ("kubernetes", "other", "no pool `kubernetes`"),
         ('"up":1', '"up":0', "none of Ceph's OSDs is up"),
         ("hashpspool", "hashpspool,full,full_quota", "full or paused"),
+        ('"type":1', '"type":3', "is erasure-coded"),
+        ('"min_size":1', '"min_size":2', "too few OSDs are up"),
         ("sortbitwise,", "pauserd,pausewr,", "full or paused"),
     ],
 )
 def test_a_ceph_that_cannot_store_an_image_fails(old, new, message):
     (finding,) = check(FakeCeph(OSD_DUMP.replace(old, new)))
     assert (finding.level, message in finding) == ("FAIL", True)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "provisioner: {nodeSelector: {pool: platform}}",
+        'storageClass: {dataPool: ""}',
+        "storageClass: {dataPool: null}",
+    ],
+)
+def test_a_setting_that_names_no_ceph_pool_is_ignored(text):
+    assert check(FakeCeph(), VALUES + text) == []
+
+
+@pytest.mark.parametrize(
+    ("parameter", "settings", "levels"),
+    [
+        ("dataPool", {}, ["FAIL"]),
+        ("dataPool", {"flags_names": "hashpspool,ec_overwrites"}, []),
+        ("pool", {"flags_names": "hashpspool,ec_overwrites"}, ["FAIL"]),
+        ("pool", {"write_tier": 4}, []),
+    ],
+)
+def test_the_uses_of_an_erasure_coded_pool(parameter, settings, levels):
+    dump = json.loads(OSD_DUMP)
+    dump["pools"].append({"pool_name": "coded", "type": 3, **settings})
+    findings = check(FakeCeph(json.dumps(dump)), f"{VALUES}parameters:\n  {parameter}: coded\n")
+    assert [finding.level for finding in findings] == levels
 
 
 def test_a_blocked_osd_fails_once_for_all_workers():

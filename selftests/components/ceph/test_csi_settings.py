@@ -18,6 +18,7 @@ from rke2_acceptance.components.ceph.csi.settings import (
 from selftests.components.world import wetopi
 
 KEY = "AQ" + "Bx7k" * 9 + "=="
+AES256K_KEY = "AgC" + "x7kA" * 14 + "="
 VALUES = """\
 csiConfig:
   - clusterID: 6c4f1d3e
@@ -64,6 +65,8 @@ def test_the_advice_is_never_to_fill_in_the_key(value):
         (VALUES + "# It used to be %s\n", KEY),
         (VALUES + "other: {user: <user>, key: %s}\n", KEY),
         (VALUES + "data: %s\n", base64.b64encode(KEY.encode()).decode()),
+        (VALUES + "# It used to be %s\n", AES256K_KEY),
+        (VALUES + "data: %s\n", base64.b64encode(AES256K_KEY.encode()).decode()),
         ("clusterID: %s\n[", KEY),
     ],
 )
@@ -99,6 +102,24 @@ def test_the_monitors_are_compared_with_those_that_were_tested(recorded, levels)
 )
 def test_a_user_id_that_ceph_denies_fails(user_id, is_valid):
     values = {"userID": user_id, "userKey": f"{KEY}\n"}
+    data = {name: base64.b64encode(value.encode()).decode() for name, value in values.items()}
+    user = parse_ceph_user(json.dumps({"metadata": {"name": "csi"}, "data": data}))
+    assert (check_dedicated_ceph_user(user) == ()) is is_valid
+
+
+@pytest.mark.parametrize(
+    ("key", "is_valid"),
+    [
+        (KEY, True),
+        (AES256K_KEY, True),
+        ("a-key-of-a-future-type", True),
+        (base64.encodebytes(KEY.encode()).decode(), False),
+        (base64.encodebytes(AES256K_KEY.encode()).decode(), False),
+        (f"[client.csi]\n\tkey = {KEY}\n", False),
+    ],
+)
+def test_a_key_that_ceph_cannot_parse_fails(key, is_valid):
+    values = {"userID": "csi", "userKey": key}
     data = {name: base64.b64encode(value.encode()).decode() for name, value in values.items()}
     user = parse_ceph_user(json.dumps({"metadata": {"name": "csi"}, "data": data}))
     assert (check_dedicated_ceph_user(user) == ()) is is_valid

@@ -62,10 +62,10 @@ _PATH_NOT_IN_COMMIT = re.compile(
     r"^fatal: path '[^\n]*' (?:does not exist in|exists on disk, but not in)", re.MULTILINE
 )
 _CLUSTER_ID = re.compile(r"(?:^|[\s,{-])['\"]?clusterID['\"]?\s*:\s*(?P<value>[^\s#,}][^#,}]*)")
-_MONITORS = re.compile(r"""monitors['"]?:\s*(\[[^\]]*\]|(?:-[ \t]+\S+\s*)+)""")
+# An entry of the list can have brackets of its own, as in `[v2:ADDRESS:3300,v1:ADDRESS:6789]`.
+_MONITORS = re.compile(r"""monitors['"]?:\s*(\[(?:[^][]|\[[^][]*\])*+\]|(?:-[ \t]+\S+\s*)+)""")
 _IPV4 = re.compile(r"\b\d{1,3}(?:\.\d{1,3}){3}\b")
 _ENDPOINT = re.compile(rf"({_IPV4.pattern}):(\d{{1,5}})\b")
-_POOL = re.compile(r"""(?:^|[\s,{])['"]?pool['"]?:[ \t]*['"]?([\w.-]+)""")
 _YAML_NULL = re.compile(r"^(?:~|null|Null|NULL)$")
 _COMMENT = re.compile(r"(?:^|\s)#.*$")
 _PLACEHOLDER = re.compile(
@@ -74,8 +74,12 @@ _PLACEHOLDER = re.compile(
     r"|\byour[-_]|\bexample\b|00000000-0000-0000-0000-000000000000|\b(?:192\.0\.2|203\.0\.113)\.",
     re.IGNORECASE,
 )
-# A key as Ceph prints it, and the same key in base64, as the `data` of a Secret has it.
-_CEPH_KEY = re.compile(r"(?<![A-Za-z0-9+/])(?:AQ[A-Za-z0-9+/]{36}==|QVF[A-Za-z0-9+/]{51,52}=)")
+# A key of the type aes or aes256k as Ceph prints it, and in base64, as a Secret's `data` has it.
+_PLAIN_KEY = re.compile(r"AQ[A-Za-z0-9+/]{36}==|Ag[A-D][A-Za-z0-9+/]{56}=")
+_ENCODED_KEY = (
+    r"QVF[A-Za-z0-9+/]{51,52}=|QWd[B-E][A-Za-z0-9+/]{72}\s*[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]9"
+)
+_CEPH_KEY = re.compile(rf"(?<![A-Za-z0-9+/])(?:{_PLAIN_KEY.pattern}|{_ENCODED_KEY})")
 _KEY_SETTING = re.compile(
     r"""\b(?:user|admin)Key['"]?[ \t]*:\s*+(?:[|>][-+]?\s++)?['"]?(?P<value>[^\s'",}#:]++)(?!:)"""
 )
@@ -95,6 +99,7 @@ class CsiConfigFile(NamedTuple):
     key_setting_lines: tuple[int, ...] = ()  # the lines that set `userKey` in a section in use
     monitor_ports: tuple[tuple[str, int], ...] = ()  # the monitors that are given with a port
     pools: tuple[str, ...] = ()
+    data_pools: tuple[str, ...] = ()
 
 
 class CsiConfig(NamedTuple):
@@ -114,6 +119,7 @@ class CephUser(NamedTuple):
     missing_keys: tuple[str, ...]
     is_admin: bool
     id_problem: str = ""  # why Ceph would deny the user ID, without quoting it
+    is_key_wrapped: bool = False  # whether the key is encoded again, or has other text before it
 
 
 class CephSettings(Observer):
@@ -192,9 +198,34 @@ def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
         cluster_ids=tuple(_YAML_NULL.sub("", value).strip("'\"") for value in ids),
         monitors=tuple(_IPV4.findall(monitors)),
         monitor_ports=tuple((host, int(port)) for host, port in _ENDPOINT.findall(monitors)),
-        pools=tuple(_POOL.findall(settings)),
+        pools=_find_class_parameter(settings, "pool"),
+        data_pools=_find_class_parameter(settings, "dataPool"),
         exposed_key_lines=tuple(sorted({text.count("\n", 0, start) + 1 for start, _ in keys})),
         key_setting_lines=tuple(key_setting_lines),
+    )
+
+
+def _find_class_parameter(text: str, name: str) -> tuple[str, ...]:
+    """Return the parameter's values in StorageClasses, and in the chart's section for its class.
+
+    Elsewhere the same name can mean something else, such as the label `pool` in a node selector.
+    """
+    try:
+        documents = list(yaml.load_all(text, Loader=yaml.BaseLoader))
+    except (yaml.YAMLError, ValueError, RecursionError):
+        # The inventory's pool is checked in any case.
+        return ()
+    sections = [
+        document.get(key)
+        for document in documents
+        if isinstance(document, dict)
+        for key in ("parameters", "storageClass")
+    ]
+    values = [section.get(name) for section in sections if isinstance(section, dict)]
+    return tuple(
+        value
+        for value in values
+        if value and isinstance(value, str) and not _YAML_NULL.match(value)
     )
 
 
@@ -244,7 +275,10 @@ def parse_ceph_user(text: str) -> CephUser | None:
     elif user_id and re.search(r"\s", values["userID"]):
         # Ceph ignores a newline after the key, but not one after the ID.
         id_problem = "contains white space, such as a final newline"
-    return CephUser(missing_keys, is_admin=False, id_problem=id_problem)
+    # A key of an unknown shape is accepted, because Ceph may gain more types of key.
+    user_key = values["userKey"].strip()
+    is_wrapped = bool(_CEPH_KEY.search(user_key)) and not _PLAIN_KEY.match(user_key)
+    return CephUser(missing_keys, is_admin=False, id_problem=id_problem, is_key_wrapped=is_wrapped)
 
 
 def check_csi_config_complete(config: CsiConfig) -> Findings:
@@ -365,11 +399,13 @@ def check_ceph_fits_settings(
     pools = {require_ceph(cluster).pool, *(pool for file in files for pool in file.pools)}
     for pool in sorted(pools):
         yield from check_pool_usable(ceph, pool)
+    for pool in sorted({pool for file in files for pool in file.data_pools} - pools):
+        yield from check_pool_usable(ceph, pool, is_data_pool=True)
     yield from check_osds_reachable(ceph, cluster)
 
 
 def check_dedicated_ceph_user(user: CephUser) -> Findings:
-    """Return a finding if the Secret lacks the user or the key, or names admin or an invalid ID."""
+    """Return a finding if the Secret's user or key is missing or invalid, or if it names admin."""
     findings = [
         Finding(f"the Ceph Secret has no {key}, or an empty one") for key in user.missing_keys
     ]
@@ -379,6 +415,13 @@ def check_dedicated_ceph_user(user: CephUser) -> Findings:
     if user.id_problem:
         hint = "recreate the Secret with only the user's name as its userID, then run F2.enc-ii"
         findings.append(Finding(f"the Ceph Secret's userID {user.id_problem}", hint=Fix(hint)))
+    if user.is_key_wrapped:
+        message = "the Ceph Secret's userKey is encoded twice, or contains more than the key"
+        hint = (
+            "recreate the Secret with exactly what `ceph auth get-key` prints for the user, then "
+            "run F2.enc-ii"
+        )
+        findings.append(Finding(message, hint=Fix(hint)))
     return tuple(findings)
 
 

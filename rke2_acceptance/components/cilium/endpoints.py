@@ -27,7 +27,7 @@ from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
 
 if TYPE_CHECKING:
@@ -226,8 +226,8 @@ def _parse_addresses(values: Iterable[object]) -> tuple[str, ...]:
 def check_pods_have_endpoints(network: PodNetwork, cluster: Cluster) -> Findings:
     """Return a finding for each pod on the pod network that has no matching CiliumEndpoint.
 
-    The endpoint must have the pod's address, which must lie in the pod CIDR of its node. Pods that
-    are being deleted are ignored.
+    The endpoint must have the pod's address, which must lie in the pod CIDR of its node and
+    belong to no other pod. Pods that are being deleted are ignored.
     """
     if not _list_pod_network_pods(network):
         message = "no pod runs on the pod network, not even CoreDNS"
@@ -241,11 +241,34 @@ def check_pods_have_endpoints(network: PodNetwork, cluster: Cluster) -> Findings
         findings[_MAX_LISTED_PODS:] = [
             Finding(f"and {len(omitted)} more pods", hint="the report names them all")
         ]
-    return tuple(findings)
+    # A duplicate address forbids an acceptance of the gate, so it comes first and is never omitted.
+    return (*_check_unique_addresses(network), *findings)
+
+
+def _check_unique_addresses(network: PodNetwork) -> Iterator[Finding]:
+    """Yield a finding for each address that several pods on the pod network have."""
+    for address, pods in _find_shared_addresses(network).items():
+        names = sorted(f"{excerpt(pod.name)} on {excerpt(pod.node)}" for pod in pods)
+        yield Finding(
+            f"{len(pods)} running pods have the address {address}",
+            expected="expected one",
+            details=[format_first_names(names, _MAX_LISTED_PODS)],
+            hint=Diagnose("kubectl get pods -A -o wide"),
+        ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
+
+
+def _find_shared_addresses(network: PodNetwork) -> dict[str, list[RunningPod]]:
+    """Return the pods on the pod network that share an address, by that address."""
+    by_address: dict[str, list[RunningPod]] = {}
+    for pod in _list_pod_network_pods(network):
+        for address in set(pod.addresses):
+            by_address.setdefault(address, []).append(pod)
+    return {address: pods for address, pods in sorted(by_address.items()) if len(pods) > 1}
 
 
 def summarize_pod_network(network: PodNetwork, cluster: Cluster) -> dict[str, Any]:
     """Return pod counts and the names of the pods that fail the check, for the apply log."""
+    sharing = {pod.name for pods in _find_shared_addresses(network).values() for pod in pods}
     return {
         "pods on the pod network": len(_list_pod_network_pods(network)),
         "pods on their node's network": sum(pod.host_network for pod in network.pods),
@@ -255,7 +278,7 @@ def summarize_pod_network(network: PodNetwork, cluster: Cluster) -> dict[str, An
         "exceptions": sorted(
             pod.name
             for pod in _list_pod_network_pods(network)
-            if _check_pod_endpoint(pod, network, cluster)
+            if pod.name in sharing or _check_pod_endpoint(pod, network, cluster)
         ),
     }
 

@@ -222,7 +222,7 @@ class _Extension:
         if digest := self._edits.get(gate.id):
             gate = replace(gate, code_digest=_clean(digest))
         if claim := self._claims.get(gate.id):
-            return replace(gate, title=_clean(claim), short_title="")
+            return replace(gate, title=_clean(claim), short_title="", partial_title="")
         return gate
 
     def _build_gate(self, declared: GateDeclaration, step: Step, steps: dict[str, Step]) -> Gate:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, StrEnum
 from typing import TYPE_CHECKING
 
@@ -105,6 +105,8 @@ class Gate:
         declared_at: The file and line of a gate that a user has declared, or else empty.
         acceptable: A named person may accept a failure of this built-in gate.
         code_digest: The latest digest of the code of such a gate, or of an edited built-in one.
+        optional_parts: The parts without which only a portion of the gate is left out.
+        partial_title: What the gate claims on a cluster that lacks one of those parts.
     """
 
     id: str
@@ -143,6 +145,14 @@ class Gate:
     code_digest: str = ""
     impact: str = ""
     acceptable: bool = False
+    optional_parts: frozenset[Part] = frozenset()
+    partial_title: str = ""
+
+    def restrict_claim(self, cluster: Cluster) -> Gate:
+        """Return the gate with a title that claims nothing about parts that the cluster lacks."""
+        if not self.partial_title or all(map(cluster.has, self.optional_parts)):
+            return self
+        return replace(self, title=self.partial_title, short_title="")
 
     @property
     def is_declared(self) -> bool:

@@ -145,7 +145,7 @@ def format_total(sections: Sequence[PlanSection]) -> str:
 def format_section(cluster: Cluster, section: PlanSection) -> Iterator[str]:
     """Yield the lines of `--plan` output for one gate or other section."""
     gate = section.gate
-    yield f"{section.key}  {gate.title}" if gate else section.key
+    yield f"{section.key}  {gate.restrict_claim(cluster).title}" if gate else section.key
     if gate and gate.needs_authorization:
         graph = build_graph(cluster)
         source = f" (runbook: {gate.section})" if gate.section else ""

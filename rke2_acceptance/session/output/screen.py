@@ -325,7 +325,7 @@ class Screen:
         if record.verdict is Verdict.DEFERRED:
             return to_single_line(record.summary).replace("; next: ", "; ")
         title = to_single_line(record.title or "").removesuffix(".")
-        if gate and gate.short_title:
+        if gate and gate.restrict_claim(cluster).short_title:
             holder = ", ".join(list_vip_holders(record)) or "one node"
             title = gate.short_title.format(
                 servers=len(cluster.control_planes),

@@ -28,6 +28,8 @@ GATES: tuple[Gate, ...] = (
         short_title="kube-proxy ran before Cilium, no other CNI",
         phase=Phase.E,
         title="kube-proxy ran on each server before Cilium, and no other CNI is installed",
+        optional_parts=frozenset({Part.KUBE_PROXY}),
+        partial_title="no CNI other than Cilium is installed",
         section="Phase E, ordering gates",
         stop="a CNI is already deployed, kube-proxy is missing, or a probe failed: an error is "
         "never absence",
@@ -49,6 +51,8 @@ GATES: tuple[Gate, ...] = (
             "`cilium status` reports no errors or warnings, Hubble enabled, and an agent on "
             "each node"
         ),
+        optional_parts=frozenset({Part.HUBBLE}),
+        partial_title="`cilium status` is healthy, with an agent on each node",
         section=_SECTION,
         stop=_STOP_E,
         queries=("cilium_status.report", "nodes.via_api", "pods.via_api"),
@@ -92,6 +96,8 @@ GATES: tuple[Gate, ...] = (
         title=(
             "the node LAN allows Cilium's traffic between all nodes: TCP 4244 and the VXLAN tunnel"
         ),
+        optional_parts=frozenset({Part.HUBBLE}),
+        partial_title="the node LAN allows the VXLAN tunnel between all nodes",
         section="Phase E, firewall prerequisites",
         stop=_STOP_E,
         queries=("cilium_lan.connectivity",),
@@ -124,6 +130,8 @@ GATES: tuple[Gate, ...] = (
             "Cilium has the pinned chart, VXLAN, Hubble and the designed address pool, and does "
             "not replace kube-proxy"
         ),
+        optional_parts=frozenset({Part.HUBBLE, Part.KUBE_PROXY}),
+        partial_title="Cilium has the pinned chart, VXLAN and the designed pool",
         section="Phase E",
         stop=_STOP_E,
         queries=("cilium_release.installation", "rollouts.cilium"),

@@ -105,7 +105,10 @@ async def _serve_as_child_process(lab: Lab) -> None:
     control_task = asyncio.create_task(_handle_control_messages(lab))
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, control_task.cancel)
     _send_to_parent(
-        inventory=str(inventory.resolve()), port=lab.port, notes=lab.list_notes(inventory)
+        inventory=str(inventory.resolve()),
+        port=lab.port,
+        notes=lab.list_notes(inventory),
+        healthy=[scenario.is_healthy for scenario in lab.settings.scenarios],
     )
     await asyncio.wait({control_task})
     await lab.stop()

@@ -49,6 +49,7 @@ class LabProcess:
 
     process: subprocess.Popen[bytes]
     inventory: Path
+    healthy_flags: Sequence[bool] = ()  # Whether each scenario, in order, has `healthy: true`.
 
     @classmethod
     def start(cls, arguments: Sequence[str]) -> LabProcess:
@@ -57,9 +58,8 @@ class LabProcess:
         with tempfile.TemporaryFile() as stderr_file:
             process = _spawn_lab(["serve", "--control", *arguments], stderr_file)
             try:
-                return cls(
-                    process, _handle_first_message(_read_message(process, _START_TIMEOUT_SECONDS))
-                )
+                message = _read_message(process, _START_TIMEOUT_SECONDS)
+                return cls(process, _handle_first_message(message), message.get("healthy", ()))
             except LabProcessError as error:
                 _stop_process(process)
                 raise LabProcessError(_read_error(stderr_file) or str(error)) from None

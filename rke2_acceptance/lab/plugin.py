@@ -3,6 +3,7 @@
 import os
 import sys
 from contextlib import suppress
+from itertools import compress
 from pathlib import Path
 
 import pytest
@@ -53,6 +54,7 @@ def pytest_configure(config: pytest.Config) -> None:
             config.stash[_REHEARSAL_KEY] = RestoreRehearsal(child)
             config.stash[_REHEARSAL_KEY].resume_if_open()
             inventory = child.inventory
+            option.lab_healthy_scenarios = list(compress(option.scenario, child.healthy_flags))
     except LabProcessError as error:
         pytest.exit(f"the lab did not start: {error}", returncode=_USAGE_EXIT_CODE)
     option.inventory = str(inventory)

@@ -74,6 +74,8 @@ def start_run(
         changes: dict[str, str] = {}
         if DECLARATIONS in config.stash:
             changes = _add_declarations(run, config.stash[DECLARATIONS], fields)
+        if healthy_scenarios := getattr(option, "lab_healthy_scenarios", None):
+            fields["healthy_scenarios"] = healthy_scenarios
         _record_start(run, Path(option.htmlpath).name if option.htmlpath else None, fields)
         for gate_id, note in changes.items():
             run.write_log(LineKind.DEVIATION, gate=gate_id, deviation=note)

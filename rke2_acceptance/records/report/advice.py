@@ -197,7 +197,7 @@ def get_last_target_options(
     a result of a run with a kubeconfig is repeated with one, which `api_only` asks for.
 
     In the lab, leaving out the scenarios of a run that failed stands for the repair. A command that
-    is to be run before the repair needs `with_faults`, which keeps them.
+    is to be run before the repair needs `with_faults`, which keeps them. Healthy ones always stay.
     """
     lines = [line for line in log.lines if not (for_gates and line.fields.get("discovered"))]
     alike = (line for line in lines if bool(line.fields.get(API_ONLY_FIELD)) == api_only)
@@ -216,7 +216,10 @@ def get_last_target_options(
     # Once a restore has ended, the servers that its scenario lost are back.
     is_over = start is not None and (get_restore_step(start) or _needs_repair(log, start.run))
     if lasting or log.open_restore or is_over:
-        options = [option for option in options if not option.startswith("--scenario=")]
+        healthy = parse_name_set(start.fields.get("healthy_scenarios")) if start else set()
+        faults = {option for option in options if option.startswith("--scenario=")}
+        faults -= {f"--scenario={name}" for name in healthy}
+        options = [option for option in options if option not in faults]
     return list(dict.fromkeys([*options, *lasting]))
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
 from rke2_acceptance.procedures.gates import Phase
+from selftests.advice.commands import status as read_status
 from selftests.passed import pass_all_before
 from selftests.session.suite import begin, log_lines, suite, verdicts
 
@@ -112,3 +113,38 @@ def test_a_provisioner_that_does_not_return_after_the_uncordon_fails_the_drain(t
 
     assert verdicts(reports)["W-1"] == "FAIL", result.screen
     assert "has 2 of 3 replicas ready after rke-platform01 was uncordoned" in result.text
+
+
+def test_the_commands_after_a_failure_keep_only_the_healthy_scenario(tmp_path):
+    scenario = tmp_path / "fault.yaml"
+    scenario.write_text(
+        "name: another helm\n"
+        "replies: [{host: wetopi-ops01, command: helm version, stdout: v4.0.1+g12500dd}]"
+    )
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+
+    result = run_on_site(reports, "--gate=E.0", extra=[f"--scenario={scenario}"], status=1)
+
+    (rerun,) = re.findall(r"(?m)^  re-run .*", result.screen)
+    for command in (rerun, read_status(reports).splitlines()[-1]):
+        assert re.findall(r"--scenario=(\S+)", command) == ["site-with-a-past"]
+
+
+def test_placement_rules_excuse_no_replica_while_another_worker_is_under_pressure(tmp_path):
+    taint = {"key": "node.kubernetes.io/disk-pressure", "effect": "NoSchedule"}
+    node = {"kind": "Node", "name": "rke-platform03", "merge": {"spec": {"taints": [taint]}}}
+    change = {
+        "faults": [{"limit": {"name": "replicas_back", "value": 2}}],
+        "triggers": [{"when": "drain rke-platform01", "objects": [node]}],
+    }
+    scenario = tmp_path / "change.yaml"
+    scenario.write_text(json.dumps({"name": "change", "phase": "g", "healthy": True, **change}))
+    reports = pass_all_before(tmp_path / "reports", Phase.W)
+
+    result = suite(
+        "--lab", f"--scenario={scenario}", f"--reports={reports}", "--gate=W-1", "--authorize=lead"
+    )
+
+    assert verdicts(reports)["W-1"] == "FAIL", result.screen
+    assert "has the taint node.kubernetes.io/disk-pressure" in result.text
+    assert "UNDONE" in result.text

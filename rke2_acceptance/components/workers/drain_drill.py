@@ -24,6 +24,7 @@ from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
+from rke2_acceptance.components.workers.agents import check_node_untainted
 from rke2_acceptance.components.workers.drain import (
     DrainRun,
     Drains,
@@ -273,7 +274,32 @@ class WorkerDrain(WorkerDrill):
         controllers = self.controllers.all_controllers()
         pods = self.pods.via_api().pods
         self._waiting_replicas = list_waiting_replicas(self.pods_to_evict, controllers, pods)
-        return check_replicas_rescheduled(self.pods_to_evict, controllers, pods, self.target)
+        return check_all(
+            self._check_no_worker_became_unavailable,
+            lambda: check_replicas_rescheduled(self.pods_to_evict, controllers, pods, self.target),
+        )
+
+    def _check_no_worker_became_unavailable(self) -> Findings:
+        """Return findings if replicas wait while Kubernetes keeps pods off another worker.
+
+        The scheduler's message does not tell a worker that has failed under the evicted pods from
+        a server that is tainted by design. That worker might have taken the replicas.
+        """
+        if not self._waiting_replicas:
+            return ()
+        heartbeats = self.heartbeats.for_all_nodes().heartbeats
+        registered = {heartbeat.name: heartbeat.node for heartbeat in heartbeats}
+        details = [f"no node takes {format_pod_names(self._waiting_replicas)}"]
+        return tuple(
+            Finding(finding, details=details)
+            for node in list_workload_nodes(self.context.cluster)
+            if node is not self.target
+            for finding in check_node_untainted(
+                registered.get(node.name),
+                node,
+                lambda taint: taint.key.startswith("node.kubernetes.io/"),
+            )
+        )
 
     def check_after_recovery(self) -> None:
         """Wait until the replicas that no other node could take are Ready again."""

@@ -53,6 +53,7 @@ def test_the_printed_commands_lead_from_an_empty_log_to_the_definition_of_done(t
 
     followed = []
     while match := re.search(r"(?m)^  next +(pytest .*)$", result.screen):
+        assert "nothing remains" not in result.screen
         followed.append(match[1])
         assert 2 + len(followed) <= MAX_COMMANDS, followed
         assert status(tmp_path).endswith(f"next: {match[1]}\n")
@@ -60,6 +61,7 @@ def test_the_printed_commands_lead_from_an_empty_log_to_the_definition_of_done(t
         assert result.status == 0, result.screen
 
     assert followed == announced
+    assert "  status  nothing remains: the Definition of Done is complete\n" in result.screen
     assert {line.get("verdict") for line in log_lines(tmp_path)}.isdisjoint({"FAIL", "UNKNOWN"})
     final_status = status(tmp_path)
     assert "done  phase 0, B, C, F6, E, D, D2, W, F, G" in final_status

@@ -162,7 +162,7 @@ def format_remaining_steps(
 
 
 def describe_completion(log: LogState) -> str:
-    """Return the last line of `status` for a log in which no command is due."""
+    """Return the closing line of `status` and of a run, once no command is due."""
     progress = compute_done_progress(log)
     if progress.complete:
         return "nothing remains: the Definition of Done is complete"

@@ -34,6 +34,7 @@ from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.health.cards import build_health_cards, has_health_cards
 from rke2_acceptance.records.report.health.values import get_status
 from rke2_acceptance.records.report.left_out import explain_left_out_check, format_unchecked
+from rke2_acceptance.records.report.remaining import describe_completion
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -303,8 +304,17 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
             card.headline = to_single_line(first.summary)
         elif FindingCode.NOT_AUTHORIZED not in get_finding_codes(first):
             card.rows["why"] = [to_single_line(first.summary)]
-    card.rows |= build_advice_rows(step)
+    card.rows |= _build_closing_rows(step, log, ran_gates=bool(phases) and not skipped)
     return card
+
+
+def _build_closing_rows(
+    step: advice.Advice | None, log: LogState, *, ran_gates: bool
+) -> dict[str, list[str]]:
+    """Return the rows of the next step or, after the last one, of the Definition of Done."""
+    if step or not ran_gates or log.has_only_rolls or log.build_graph().optional_gate_ids:
+        return build_advice_rows(step)
+    return {"status": [describe_completion(log)]}
 
 
 def list_worst_records(records: Iterable[GateRecord]) -> list[GateRecord]:

@@ -31,6 +31,7 @@ class CommandEffect(Enum):
 
 _RKE2_UNITS: Final = ("rke2-server.service", "rke2-agent.service")
 _KILLALL: Final = "rke2-killall"
+_SYSRQ_TRIGGER: Final = "/proc/sysrq-trigger"
 _UNIT_VERBS: Final = {
     "start": CommandEffect.START,
     "stop": CommandEffect.STOP,
@@ -61,17 +62,19 @@ _SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh", "ksh", "su"})
 
 _PREFIX_PATTERN: Final = re.compile(
     r"(?:\S*/)?(?:sudo|doas|env|exec|command|nohup|setsid|timeout|time|nice|ionice|systemd-run"
-    r"|nsenter|busybox|xargs|source)|if|elif|then|else|while|until|do|[!{.]|-.*|\w+=.*|[\d.]+\w?",
+    r"|nsenter|busybox|xargs|source|stdbuf|chroot)|if|elif|then|else|while|until|do"
+    r"|(?:SIG)?(?:KILL|TERM|INT)|[!{.]|-.*|\w+=.*|[\d.]+\w?",
     re.DOTALL,
 )
-"""Matches a word before the program: a wrapper, keyword, option, assignment or duration."""
-_PREFIX_OPTIONS_WITH_VALUE: Final = frozenset({"-u", "--user", "--unit", "--description"})
+"""Matches a word before the program: a wrapper, keyword, signal, option, variable or time."""
+_PREFIXES_WITH_VALUE: Final = frozenset({"-u", "--user", "--unit", "--description", "chroot"})
 _DATA_PROGRAM_PATTERN: Final = re.compile(
     r"test|\[+|echo|printf|logger|cat|head|tail|[efp]?grep|sed|awk|wc|diff|cmp|\w+sum|ls|stat|file"
     r"|which|whereis|type|readlink|realpath|dirname|basename|cp|mv|ln|rm|install|chmod|chown|touch"
     r"|tee|tar|curl|wget|rsync|scp|rpm|dpkg|restorecon|shellcheck|journalctl|for|export"
+    r"|du|patch|lsattr|chattr|chgrp|[gs]etfacl|strings|trap"
 )
-"""Matches the programs that do not run their arguments. Any unknown program might."""
+"""Matches the programs that do not run their arguments at once. Any unknown program might."""
 _TOKEN_PATTERN: Final = re.compile(
     r"""\#[^\n]* | (?P<redirection>[\d&]?[<>]+&?) | (?P<separator>[;&|()\n])
     | (?P<word>(?: '[^']*' | "(?:\\.|[^"\\])*" | \$\([^()]*\) | `[^`]*` | \\. | [^\s;&|()<>] )+)""",
@@ -108,6 +111,7 @@ class _Script:
 
     def __init__(self, text: str, units: Sequence[str], stdin: str = "") -> None:
         self._units = units
+        self._traps: list[str] = []
         self._inputs = [stdin, *(match["body"] for match in _HERE_DOCUMENT_PATTERN.finditer(text))]
         self._text = _HERE_DOCUMENT_PATTERN.sub(r"\g<rest>", text).replace("\\\n", "")
 
@@ -124,9 +128,11 @@ class _Script:
                     yield from self._read_script(match[1] or match[2] or "")
                 if not redirection:
                     words.append(_unquote(word))
-                elif word == "/proc/sysrq-trigger" and words[-1:] in (["b"], ["c"]):
+                elif word == _SYSRQ_TRIGGER and words[-1:] in (["b"], ["c"]):
                     yield CommandEffect.REBOOT
             redirection = token["redirection"]
+        for trap in self._traps:
+            yield from self._read_script(trap)
 
     def _read_script(self, text: str, stdin: str = "") -> Iterator[CommandEffect | None]:
         """Yield the effects of a script that this one runs."""
@@ -137,7 +143,7 @@ class _Script:
         while words and _PREFIX_PATTERN.fullmatch(words[0]):
             if words[:2] in (["command", "-v"], ["command", "-V"], ["sudo", "-l"]):
                 return
-            words = words[2 if words[0] in _PREFIX_OPTIONS_WITH_VALUE else 1 :]
+            words = words[2 if words[0] in _PREFIXES_WITH_VALUE else 1 :]
         if not words:
             return
         program = basename(words[0])
@@ -150,9 +156,7 @@ class _Script:
         elif program == "eval":
             yield from self._read_script(" ".join(arguments))
         elif _DATA_PROGRAM_PATTERN.fullmatch(program) or _NO_ACTION_OPTIONS.intersection(arguments):
-            if program in {"echo", "printf"}:
-                self._inputs.append(" ".join(arguments))
-            yield None
+            yield self._read_data_program(program, arguments)
         elif program in {"systemctl", "service"}:
             yield from self._read_systemctl(arguments)
         elif effect := self._find_program_effect(program, arguments):
@@ -160,6 +164,17 @@ class _Script:
         else:
             yield None
             yield from self._read_command(_find_wrapped_command(program, arguments))
+
+    def _read_data_program(self, program: str, arguments: list[str]) -> CommandEffect | None:
+        """Keep the text that may run later, and return the effect of a write to the kernel."""
+        if program in {"echo", "printf"}:
+            self._inputs.append(" ".join(arguments))
+        elif program == "trap" and not {"EXIT", "0"}.isdisjoint(arguments):
+            # Unlike a trap for an error or a signal, this one always runs, and it runs last.
+            self._traps.append(arguments[0])
+        elif program == "tee" and _SYSRQ_TRIGGER in arguments:
+            return CommandEffect.REBOOT if self._inputs[-1].strip() in {"b", "c"} else None
+        return None
 
     def _read_shell(self, arguments: list[str]) -> Iterator[CommandEffect | None]:
         """Yield the effects of a shell's `-c` text, of its script file, or of its input."""

@@ -139,8 +139,13 @@ class Run(RunState):
                 self.identity_error = self.identity_error or str(error)
         node_summary = observer.get_node_summary() if self.identity else {}
         summary = {name: value for name, value in node_summary.items() if name != "revisions"}
+        had_guard = self.ledger.read().current.has_drill_guard
+        has_drill_guard = other_runs.has_guard_of_other_drill(self, had_guard=had_guard)
+        if has_drill_guard:
+            node_summary["drill_guard"] = True
         if (
-            self.identity != previous_identity
+            has_drill_guard != had_guard
+            or self.identity != previous_identity
             or self.identity_error
             or summary != self._cluster_summary
         ):

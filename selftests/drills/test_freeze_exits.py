@@ -92,6 +92,9 @@ def test_a_colleague_ends_a_freeze_with_a_normal_start(lab_runners, tmp_path):
     lab, runners = lab_runners
     drill(runners, AFTER_RESET)
     colleague = Operator(lab, tmp_path / "colleague")
+    guidance = colleague.run("restore", "before", status=4)
+    assert "FROZEN" in guidance
+    assert "--keep-data" not in guidance
     health = colleague.run("health", status=1)
     assert "FROZEN" in health
     assert not re.search("systemctl (re)?start", health)

@@ -102,10 +102,12 @@ class Assessment:
     Attributes:
         refusals: The findings that forbid it. They have the level UNKNOWN if a question that must
             be answered could not be measured.
-        notes: The warnings, the accepted obstacles, and what could not be checked.
+        warnings: The obstacles about which the policy only warns, each with its question.
+        notes: The accepted obstacles, and what could not be checked.
     """
 
     refusals: dict[Question, Findings] = field(default_factory=dict)
+    warnings: list[tuple[Question, Finding]] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
 
@@ -151,7 +153,7 @@ def assess(
             if finding.level is Level.UNKNOWN and not needs_answer:
                 assessment.notes.append(_format_note(f"not checked ({question})", finding))
             elif finding.level is Level.WARN:
-                assessment.notes.append(_format_note(f"warning ({question})", finding))
+                assessment.warnings.append((question, finding))
             elif is_acceptable and reason:
                 assessment.notes.append(_format_note(f"accepted ({question}: {reason})", finding))
             else:
@@ -175,7 +177,10 @@ def check_for_drill(
     disruption = Disruption(nodes, kind, list_hosts_behind=context.list_hosts_behind)
     policy = POLICIES[Caller.RESTORE_DRILL if kind is DisruptionKind.RESET else Caller.DRILL]
     assessment = assess(context.cluster, context.client, disruption, policy, context.accepted)
-    for note in dict.fromkeys(assessment.notes):
+    warnings = [
+        _format_note(f"warning ({question})", finding) for question, finding in assessment.warnings
+    ]
+    for note in dict.fromkeys([*warnings, *assessment.notes]):
         context.log("check before the disruption", state="done", why=note)
         context.add_note(f"{context.gate}: {note}")
     return combine_findings(chain.from_iterable(assessment.refusals.values()), ())

@@ -18,6 +18,11 @@ from rke2_acceptance.components.cilium.lan import HUBBLE_PORT, build_cilium_conf
 from rke2_acceptance.components.etcd.etcd import Etcd
 from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.components.nodes.rebuilt_host import advise_on_rebuilt_host
+from rke2_acceptance.components.nodes.restore_guard import (
+    DRILL_GUARD_FILE,
+    RestoreGuards,
+    describe_drill_mark,
+)
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.components.nodes.start_rules.host_rules import check_host
@@ -193,6 +198,10 @@ class Preflight:
             ca_hash=first.ca_hash if first else "",
         )
         yield from machine.errors
+        if seals := (yield from self._check_seals(machine)):
+            # The other rules could advise a start, or the removal of RKE2's data.
+            yield from seals
+            return
         # A first start may have failed although the unit runs, so no rule is relaxed for that.
         findings = check_host(host, has_run=False)
         if removal := (yield from self._check_membership(machine)):
@@ -228,6 +237,15 @@ class Preflight:
             yield from join.check_name_is_free(self._ctx.cluster, machine)
         elif self._joins_unnamed_cluster:
             self._skip("the node name", machine.name, _ADD_SSH)
+
+    def _check_seals(self, machine: Machine) -> Query[list[Finding]]:
+        """Return a finding for each seal with which the restore drill keeps RKE2 from starting."""
+        drop_ins = machine.startup.unit.service.drop_ins
+        if not any(path.endswith(DRILL_GUARD_FILE) for path in drop_ins):
+            return []
+        marks = yield self._ctx.query(RestoreGuards).drill_marks.subquery(machine.node)
+        seals = (mark for mark in marks if mark.blocks_start)
+        return [Finding(describe_drill_mark(seal), code="sealed") for seal in seals]
 
     def _skip_what_options_hide(self, machine: Machine) -> None:
         """Record the release and the files on the host that the rules were not applied to."""
@@ -486,6 +504,7 @@ def plan_preflight(sandbox: DryRunSandbox) -> None:
         planner.send(join.list_name_requests(cluster, make_placeholder("node-name")))
     with planner.only_if("a server with etcd does not run yet, and another one does"):
         planner.add_note("`etcdctl member list` and `endpoint status` run on the other server")
+    planner.add_note("if a server has the guard of the restore drill, its seals are listed")
     planner.add_note("the servers' manifests that have a HelmChartConfig are read")
     with planner.only_if("a server runs, and its network plugin is one that RKE2 bundles"):
         planner.send([build_chart_config_request(cluster, make_placeholder("chart"))])

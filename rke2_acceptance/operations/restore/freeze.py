@@ -61,6 +61,12 @@ class DrillState:
         return self.run not in self.first.unsealed_runs
 
     @property
+    def has_started_normally(self) -> bool:
+        """Return whether option 1 has succeeded. The reset's own pods may serve the API earlier."""
+        is_running = self.first.unit_state == "active" and not self.first.running_reset
+        return self.serves_snapshot and is_running and not self.is_sealed(self.first)
+
+    @property
     def is_replaced(self) -> bool:
         """Return whether the drill has no mark left, or a gated restore has taken over from it."""
         if any(state.drill_markers for state in self.observation.servers):

@@ -148,7 +148,7 @@ def _show_options(ctx: RestoreContext, drill: DrillState, normal_start: str) -> 
     options = [
         "only the lead may choose one:",
         f"1. start the servers normally, one at a time: {normal_start}",
-        f"2. restore again: {'see below' if drill.serves_snapshot else _SECOND_RESTORE}",
+        f"2. restore again: {'see below' if drill.has_started_normally else _SECOND_RESTORE}",
         f"3. {FREEZE_ADVICE.options[2]}",
         f"4. {FREEZE_ADVICE.options[3]}",
     ]
@@ -158,7 +158,7 @@ def _show_options(ctx: RestoreContext, drill: DrillState, normal_start: str) -> 
 
 def _show_second_restore(ctx: RestoreContext, drill: DrillState) -> None:
     """Show the command of option 2, once the normal start has succeeded."""
-    if not drill.serves_snapshot:
+    if not drill.has_started_normally:
         return
     words = [ctx.run.format_command("before"), f"--server={drill.first.name}"]
     lines = ["only if the lead chooses option 2, to restore again, on this workstation:"]

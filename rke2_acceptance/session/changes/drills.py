@@ -237,6 +237,8 @@ class DrillManager:
     def get_server_guard(self, gate_id: str) -> ServerGuard:
         """Return the guard of a user's drill, which all of its hosts and parameters share."""
         guard = ServerGuard(self.run.cluster, self.run.client, self.run.add_note)
+        if previous := next(reversed(self._server_guards.values()), None):
+            guard.take_over(previous)
         return self._server_guards.setdefault(gate_id.partition("[")[0], guard)
 
     def _require_no_open_roll(self) -> None:

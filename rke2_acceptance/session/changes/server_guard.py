@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.polling import OnWait
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
     from rke2_acceptance.components.control_plane.servers import ServerState
+    from rke2_acceptance.drills.plan import PlanningClient
 
 _LASTING_STOPS: Final = frozenset({CommandEffect.STOP, CommandEffect.KILLALL})
 _SHUTDOWNS: Final = frozenset({CommandEffect.REBOOT, CommandEffect.POWER_OFF})
@@ -51,6 +52,25 @@ def _describe_missing_server(node: Node, regressions: Sequence[str]) -> Finding:
         details=[finding.observed for finding in split_into_findings(*regressions)],
         hint=format_unit_hint(node.name, "rke2-server"),
     )
+
+
+def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[Node]) -> None:
+    """Plan what `ServerGuard` reads around each test, and before one of these nodes goes down."""
+    from rke2_acceptance.operations.disruption.assessment import assess
+    from rke2_acceptance.operations.disruption.model import Disruption
+    from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
+
+    client.clear_cache()
+    Servers(cluster, client).states()
+    Servers(cluster, client).votes()
+    client.add_note("after each test, these reads repeat until the servers have returned")
+    with client.grouping("one of your own commands would take a node down"):
+        for node in nodes:
+            for kind in dict.fromkeys(DISRUPTION_KINDS.values()):
+                assess(cluster, client, Disruption([node], kind), POLICIES[Caller.PLAIN_DRILL])
+            Machines(cluster, client).boot_id(node)
+    client.add_note("the same is read for any other node that your commands would take down")
+    client.add_note("if RKE2's settings name further files, users or sysctls, these are read too")
 
 
 @dataclass
@@ -74,7 +94,19 @@ class ServerGuard:
     _healthy: dict[Node, ServerState] = field(default_factory=dict)
     _votes: dict[str, bool] = field(default_factory=dict)
     _stopped: set[Node] = field(default_factory=set)
+    _stopped_earlier: set[Node] = field(default_factory=set)
+    _absent: dict[Node, ServerState] = field(default_factory=dict)
     _old_boot_ids: dict[Node, str] = field(default_factory=dict)
+
+    def take_over(self, previous: ServerGuard) -> None:
+        """Follow the servers that the run's previous drill has left stopped or without a quorum.
+
+        Otherwise the second half of a procedure would pass, although no server has returned.
+        """
+        self._healthy = dict(previous._absent)
+        self._absent = dict(previous._absent)
+        self._stopped = previous._stopped.intersection(previous._absent)
+        self._stopped_earlier = set(self._stopped)
 
     def measure_before_test(self) -> None:
         """Record which servers are healthy, and which of etcd's members are up."""
@@ -109,7 +141,7 @@ class ServerGuard:
                 self._record_effect(node, effect)
 
     def _check_obstacles(self, node: Node, effects: Sequence[CommandEffect]) -> None:
-        """Refuse an unsafe killall script, and add a note about every other obstacle."""
+        """Refuse an unsafe killall script, and warn about every other obstacle."""
         # The start rules take time to import, and most runs take no node down.
         from rke2_acceptance.operations.disruption.assessment import assess
         from rke2_acceptance.operations.disruption.model import Disruption, Question
@@ -128,13 +160,14 @@ class ServerGuard:
                 raise DrillRefusedError(format_findings(unsafe))
             for note in assessment.notes:
                 self.add_note(note)
+            self.warnings += (finding.copy_with(hint="") for _, finding in assessment.warnings)
             for findings in assessment.refusals.values():
                 self.warnings += (Finding(finding).copy_with(hint="") for finding in findings)
 
     def _require_quorum_survives(self, stopping: Sequence[Node]) -> None:
         """Refuse a stop that costs the quorum only because a member was already down."""
         down = {name for name, is_up in self._votes.items() if not is_up}
-        down -= {node.name for node in self._stopped}
+        down -= {node.name for node in self._stopped - self._stopped_earlier}
         if not down:
             return
         # The test may have repaired that member in the meantime.
@@ -164,6 +197,7 @@ class ServerGuard:
             self._stopped.add(node)
         elif effect is not CommandEffect.DRAIN:
             self._stopped.discard(node)
+            self._stopped_earlier.discard(node)
             # Otherwise a repeat would pass, and clear the latch, on the server that it had lost.
             if self.is_repeat and any(self._votes.values()) and node in self._unhealthy:
                 self._healthy[node] = self._unhealthy.pop(node).as_repaired()
@@ -220,13 +254,16 @@ class ServerGuard:
         states = self._read_states()
         has_lost_quorum = self._has_given_up_quorum(states)
         findings: list[str] = []
+        self._absent = {}
         for node, before in self._healthy.items():
             if not (regressions := states[node].list_regressions(before)):
                 continue
+            self._absent[node] = before
             if node in self._stopped:
                 start = Fix(f"on {node.name}: sudo systemctl start --no-block rke2-server")
                 command = adapt_advice(self.cluster, start)
-                warnings.append(f"the drill has left {node.name} stopped; start it {command}")
+                drill = "an earlier drill" if node in self._stopped_earlier else "the drill"
+                warnings.append(f"{drill} has left {node.name} stopped; start it {command}")
             elif has_lost_quorum and states[node].is_reachable:
                 warnings.append(f"{node.name} has no quorum until the stopped servers are started")
             else:

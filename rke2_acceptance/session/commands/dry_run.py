@@ -18,6 +18,7 @@ from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdi
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import Volumes
 from rke2_acceptance.components.nodes.identity import build_identity_requests
+from rke2_acceptance.components.nodes.startup import build_startup_request
 from rke2_acceptance.components.restore_drill.snapshot import (
     DEFAULT_SNAPSHOT_DIR,
     RestoreBaseline,
@@ -40,6 +41,7 @@ from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog import anchors
 from rke2_acceptance.session.batch import list_gate_queries, list_gate_requests
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+from rke2_acceptance.session.changes.server_guard import plan_server_reads
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.leftovers.objects import list_namespace_requests
 from rke2_acceptance.session.leftovers.unfinished_drills import undo_worker_drill
@@ -47,6 +49,7 @@ from rke2_acceptance.session.marks import (
     explain_unplannable,
     get_gate,
     get_gate_key,
+    get_host_name,
     get_node,
     is_plain_drill,
 )
@@ -150,6 +153,8 @@ class _PlanBuilder:
                 yield self._plan_phase_start(phase)
                 batches |= self._plan_batches([pair for pair in gates if pair[0].phase is phase])
             yield self._plan_gate(gate, item, batches[get_gate_key(item)])
+        if own_drills := [item for gate, item in gates if gate.is_declared and gate.drill]:
+            yield self._plan_server_guard(own_drills)
         if self._volume.needs_cleanup:
             self._volume.close()
             yield self._flush_section("the objects of the test volume are removed")
@@ -162,6 +167,15 @@ class _PlanBuilder:
     def _flush_section(self, title: str) -> PlanSection:
         """Return a section with this title for the entries that were recorded since the last."""
         return PlanSection(None, title, entries=self._client.pop_entries())
+
+    def _plan_server_guard(self, drills: Sequence[pytest.Item]) -> PlanSection:
+        """Return the section with the reads that protect the servers during a user's drills."""
+        cluster = self._cluster
+        targets = {get_node(item) or get_host_name(item) for item in drills}
+        nodes = [node for node in cluster.nodes if node in targets or node.name in targets]
+        examples = [cluster.first_control_plane, *cluster.workers[:1]]
+        plan_server_reads(cluster, self._client, nodes or examples)
+        return self._flush_section("before and after each of your drills: check the servers")
 
     def _plan_leftover_cleanup(self) -> PlanSection:
         """Return the section that a run starts with if an earlier run was killed in a drill."""
@@ -182,6 +196,9 @@ class _PlanBuilder:
             unfinished_drills.inspect_cluster_after_drill(
                 self._cluster, client, self._cluster.workers[:2]
             )
+        if rules.restore_gate in self._graph.positions:
+            with client.only_if("a restore drill of another log may have left its guard"):
+                client.refresh([build_startup_request(cluster, cluster.first_control_plane)])
         if secret_gate:
             with client.only_if(f"a dead run in this log left its Secret ({secret_gate})"):
                 client.clear_cache()

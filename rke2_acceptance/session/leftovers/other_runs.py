@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.components.nodes.path_lookup import LookupClient
 from rke2_acceptance.components.nodes.restore_guard import (
     DRILL_GUARD_FILE,
@@ -70,6 +71,31 @@ def _has_seen_restore_drill(run: RunState) -> bool:
             if guards.has_drop_in(node, DRILL_GUARD_FILE):
                 return True
     return False
+
+
+def has_guard_of_other_drill(run: RunState, *, had_guard: bool) -> bool:
+    """Return whether a server has the guard of another run's restore drill.
+
+    The first server, which keeps its guard longest, is asked only if there is a reason: the log
+    has seen a guard, no API answers, or the selected gates could pass during a FREEZE.
+    """
+    restore_gate = run.graph.rules.restore_gate
+    gates = [gate for gate, _, _ in run.selected]
+    if restore_gate not in run.graph.positions or any(gate.id == restore_gate for gate in gates):
+        return False
+    if not (run.identity or run.identity_error):
+        return False  # RKE2 has never started, or the servers were rolled back.
+    if _has_seen_restore_drill(run):
+        return True
+    if not (had_guard or run.identity_error) and all(gate.about_cluster for gate in gates):
+        return False
+    first = run.cluster.first_control_plane
+    try:
+        # This result is cached, so a server that is unreachable does not time out again.
+        Identity(run.cluster, run.client).authority_digest(first)
+        return RestoreGuards(run.cluster, run.client).has_drop_in(first, DRILL_GUARD_FILE)
+    except InconclusiveError:
+        return had_guard
 
 
 def describe_remote_drill(run: RunState) -> Iterator[str]:

@@ -20,6 +20,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.components.nodes.restore_guard import parse_drill_marks
 from rke2_acceptance.operations.restore.attempt import Attempt
 from rke2_acceptance.operations.restore.observation import RestoreObserver
 from rke2_acceptance.operations.restore.sources import (
@@ -126,6 +127,13 @@ class _Guidance:
         target_options = target.list_target_options(self._config, None)
         if stored:
             target_options = self._explain_draft(stored)
+        if self._request.step == "before" and self._is_sealed_by_drill():
+            self._explain(
+                "The restore drill is still running, or has left the servers FROZEN. Start and "
+                "stop nothing by hand. This command shows the lead's options:",
+                shlex.join([COMMAND_NAME, "restore", "status", *target_options]),
+            )
+            return "\n".join(map(sanitize_output_line, self._lines))
         if self._request.step == "before":
             if not self._open or self._request.replaced:
                 self._advise_on_lost_quorum()
@@ -145,6 +153,13 @@ class _Guidance:
             self._explain(f"In the last command, replace {'; '.join(replacements)}.")
         self._explain("Run on this workstation:", *self._commands, " ".join(words))
         return "\n".join(map(sanitize_output_line, self._lines))
+
+    def _is_sealed_by_drill(self) -> bool:
+        """Return whether a server has the seal of a drill that the lead has not replaced."""
+        if self._open or self._request.replaced:
+            return False
+        names = (name for state in self._observation.servers for name in state.drill_markers)
+        return any(mark.blocks_start for mark in parse_drill_marks("\n".join(names)))
 
     def _explain(self, paragraph: str, *rows: str) -> None:
         """Add a paragraph, and indented rows that are not wrapped."""

@@ -22,6 +22,7 @@ COMMANDS = {
         f"sh < {KILLALL}",
         f"flock /run/drill {KILLALL}",
     ],
+    "KILLALL RESTART": [f"trap 'systemctl restart rke2-server' EXIT; {KILLALL}"],
     "STOP": [
         "systemctl stop keepalived rke2-server.service",
         "systemctl stop 'rke2-*'",
@@ -40,6 +41,8 @@ COMMANDS = {
         "kill -9 $(pidof rke2)",
     ],
     "REBOOT": [
+        "echo b | sudo tee /proc/sysrq-trigger",
+        "timeout -s KILL 60 chroot /host reboot",
         "(sleep 1; /sbin/reboot) &",
         "shutdown -r now",
         "systemd-run --on-active=2 systemctl reboot",
@@ -66,6 +69,9 @@ COMMANDS = {
         "systemctl status reboot.target",
         "systemctl stop 'rke2-drill-*' rke2-server-backup",
         "pkill -0 rke2",
+        f"patch {KILLALL} /tmp/repair.diff",
+        "echo s | tee /proc/sysrq-trigger",
+        "trap 'systemctl start rke2-server' ERR",
         "pkill -f /var/lib/rancher/rke2/bin/kubectl",
     ],
 }

@@ -127,3 +127,9 @@ def test_what_the_options_hide_on_the_host_is_named(tmp_path):
     unchecked = " ".join(facts["left_out"])
     assert "the installed release v1.36.3+rke2r1" in unchecked
     assert "the drop-in /etc/rancher/rke2/config.yaml.d/50-local.yaml" in unchecked
+
+
+def test_a_frozen_server_is_not_ready_to_start(tmp_path):
+    scenarios = write_scenario(tmp_path, "frozen-drill")
+    (finding,) = run(tmp_path / "lab", "c", ("rke-cp02",), scenarios=scenarios)
+    assert finding.startswith("FAIL preflight.sealed rke-cp02")

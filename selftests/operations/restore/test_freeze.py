@@ -94,6 +94,22 @@ def test_a_healthy_cluster_without_the_snapshot_is_a_stop(started):
     assert "does not serve the snapshot" in decide(build_servers(started), serves_snapshot=False)
 
 
+@pytest.mark.parametrize(
+    ("changes", "has_succeeded"),
+    [
+        ({}, True),
+        ({"drill_markers": ("reset-one",)}, False),
+        ({"unit_state": "failed"}, False),
+        ({"running_reset": "rke2-reset-one"}, False),
+    ],
+)
+def test_an_api_with_the_snapshot_does_not_prove_a_normal_start(changes, has_succeeded):
+    first, *peers = build_servers(1)
+    observation = observe(replace(first, **changes), *peers)
+    drill = DrillState(CLUSTER, observation, "one", serves_snapshot=True)
+    assert drill.has_started_normally is has_succeeded
+
+
 def test_the_first_server_is_freed_first_if_no_reset_began():
     first, *peers = build_servers(1)
     first = replace(first, drill_markers=(), unsealed_runs=("one",))

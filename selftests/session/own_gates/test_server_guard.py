@@ -36,6 +36,19 @@ class FakeServers:
     def send(self, node, *effects):
         self.guard.admit_commands({node: [CommandEffect[effect] for effect in effects]})
 
+    def begin_next_drill(self):
+        previous = self.guard
+        self.guard = server_guard.ServerGuard(previous.cluster, Mock(), Mock())
+        self.guard.take_over(previous)
+        self.guard.measure_before_test()
+
+    def stop(self, *nodes):
+        self.guard.measure_before_test()
+        for node in nodes:
+            self.send(node, "KILLALL")
+            self.down.add(node)
+        self.guard.wait_for_servers(Mock())
+
     def _is_voting(self, node):
         return node not in self.down and len(self.down) < 2
 
@@ -102,6 +115,27 @@ def test_a_server_that_is_not_meant_to_stay_stopped_must_return(servers, effects
     getattr(servers, state).add(FIRST)
     with pytest.raises(CheckFailedError, match="rke-cp01 did not return"):
         servers.guard.wait_for_servers(Mock())
+
+
+def test_a_later_drill_waits_for_the_servers_once_it_has_started_a_quorum(servers):
+    servers.stop(FIRST, SECOND, THIRD)
+    servers.begin_next_drill()
+    servers.send(FIRST, "START")
+    servers.guard.wait_for_servers(Mock())
+    servers.begin_next_drill()
+    servers.send(SECOND, "START")
+    with pytest.raises(CheckFailedError, match="rke-cp01 did not return"):
+        servers.guard.wait_for_servers(Mock())
+    servers.down = {THIRD}
+    servers.guard.wait_for_servers(Mock())
+    assert servers.guard.warnings[-1].startswith("an earlier drill has left rke-cp03 stopped")
+
+
+def test_a_server_that_another_drill_has_stopped_is_already_down(servers):
+    servers.stop(THIRD)
+    servers.begin_next_drill()
+    with pytest.raises(DrillRefusedError, match="etcd is already down on rke-cp03"):
+        servers.send(FIRST, "STOP")
 
 
 def test_a_repeat_does_not_pass_on_the_server_that_is_still_down(servers):
@@ -185,6 +219,46 @@ def test_a_refusal_counts_although_it_is_caught_and_leaves_no_latch(repository, 
     assert reason in output
     assert "UNDO NOT CONFIRMED" not in output
     assert list(repository.verdicts.values()) == ["BLOCKED"] * 3
+
+
+TWO_HALVES = """
+phase("two", "A procedure in two halves")
+pytestmark = pytest.mark.drill
+
+@gate("two.1", on="server-2")
+def test_stop(host):
+    host.check_output("sudo /usr/local/bin/rke2-killall.sh")
+
+@gate("two.2", on="server-2", after="two.1")
+def test_start(host):
+    host.check_output("sudo systemctl start --no-block rke2-server")
+"""
+WRONG_TOKEN = """
+name: a server will not start again
+faults:
+  - config-drop-in: {node: server-2, text: "token: outdated"}
+  - server-start-fails: {node: server-2}
+  - limit: {name: peer_rejoin, value: 0.1}
+"""
+
+
+@pytest.mark.thorough
+def test_the_first_half_logs_the_obstacle_and_the_second_half_fails(repository):
+    repository.write(TWO_HALVES)
+    (repository.path / "faults.yaml").write_text(WRONG_TOKEN)
+    repository.run("-m", "gate_two", "--authorize=Ana", "--scenario=faults.yaml", status=1)
+    assert list(repository.verdicts.values()) == ["PASS", "FAIL"]
+    logs = [path.read_text() for path in repository.path.rglob("*.jsonl")]
+    assert any("its token is not the cluster's" in log for log in logs)
+
+
+@pytest.mark.thorough
+def test_the_plan_lists_the_reads_of_the_guard(repository):
+    repository.write(TWO_HALVES)
+    plan = repository.run("-m", "gate_two", "--plan")
+    section = plan.partition("each of your drills")[2].partition("at the end")[0]
+    for read in ("readyz", "/metrics", "member list", "endangered_mounts", "server-2.node-pass"):
+        assert read in section
 
 
 SOUND_DRILLS = """

@@ -115,6 +115,12 @@ preflight.etcd-refuses-member:
     its Node, which removes its member. `rke2-acceptance health etcd-members` shows the details.
   effects: [changes-etcd]
 
+preflight.sealed:
+  policy: []
+  meaning: The restore drill has sealed this server. It is still running, or has left a FREEZE.
+  repair: Start and stop nothing by hand, and see `rke2-acceptance restore status`.
+  effects: [harmless]
+
 preflight.shared-address:
   policy: []
   meaning: RKE2 would use the same address on several hosts.

@@ -42,6 +42,7 @@ class ValidRecords:
         self.invalidated: dict[str, GateRecord] = {}  # once valid, and not run again since
         self.last_identified_seq = 0  # the last line that has the bound identity
         self.unidentified_line: LogLine | None = None  # the last identity line, if it was empty
+        self.has_drill_guard = False  # whether a server was last seen with a restore drill's guard
         self.plan_digests: dict[str, str] = {}  # by gate, the SHA-256 of the plan that it is about
         # By a gate's id, and by its key for each host, the line of its latest change.
         self.change_seqs: dict[str, int] = {}
@@ -104,6 +105,8 @@ class ValidRecords:
             gate, identity = line.fields.get("gate"), line.fields.get("identity")
             if isinstance(gate, str) and gate in self.records and identity in (None, self.identity):
                 self.invalidated[gate] = self.records.pop(gate)
+        elif line.kind is LineKind.LATCH and line.fields.get("whole") is True:
+            self.has_drill_guard = False
         elif record:
             self._add_record(record)
         if self.identity and line.fields.get("identity") == self.identity:
@@ -112,6 +115,7 @@ class ValidRecords:
     def _update_identity(self, line: LogLine) -> None:
         """Bind the log to the line's identity, and invalidate the records of a replaced cluster."""
         identity = get_line_identity(line)
+        self.has_drill_guard = line.fields.get("drill_guard") is True
         self.unidentified_line = line if self.identity and not identity else None
         if not identity:
             return

@@ -109,10 +109,13 @@ def test_a_colleague_ends_a_freeze_with_a_normal_start(lab_runners, tmp_path):
     assert colleague.start_servers() == []
     colleague.run_printed("--authorize")
     assert colleague.start_servers() == [CP01]
+    newcomer = Operator(lab, tmp_path / "newcomer")
+    assert "may be a FREEZE" in newcomer.run("--gate=0.7")
     for peer in (CP02, CP03):
         colleague.run("restore", "status")
         assert colleague.start_servers() == [peer]
     clear_latch_and_assert_nothing_remains(colleague)
+    assert "FREEZE" not in newcomer.run("--gate=0.7")
 
 
 @pytest.mark.extended

@@ -326,6 +326,7 @@ def get_advice(statuses: Sequence[GateStatus], log: LogState) -> Advice | None:
         return Advice(command, ["gates and drills need an inventory; this command writes one"])
     return (
         get_drill_advice(log)
+        or _advise_on_drill_guard(log)
         or _advise_on_other_log(log)
         or _advise_on_failed_gates(statuses, log)
         or _advise_on_due_gates(statuses, log)
@@ -351,6 +352,18 @@ def get_drill_advice(log: LogState) -> Advice | None:
     if leftover := log.undo_tracker.leftover_locks:
         return Advice(format_command(*drill_advice.build_unlock_options(leftover)))
     return None
+
+
+def _advise_on_drill_guard(log: LogState) -> Advice | None:
+    """Return the advice about a restore drill that only the servers have shown to this log."""
+    if not log.current.has_drill_guard:
+        return None
+    options = get_last_target_options(log, for_gates=True, with_faults=True)
+    preparation = [
+        "a restore drill has not finished, so this may be a FREEZE: start and stop nothing by hand",
+        "once it has ended, run any read-only gate to update this advice",
+    ]
+    return Advice(shlex.join([COMMAND_NAME, "restore", "status", *options]), preparation)
 
 
 def _advise_on_other_log(log: LogState) -> Advice | None:

@@ -29,6 +29,7 @@ from rke2_acceptance.records.applylog.state.valid_records import was_measured
 from rke2_acceptance.records.report import drill_advice
 from rke2_acceptance.records.report.due_gates import DueRun, describe_attestations, list_due_runs
 from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
+from rke2_acceptance.records.report.subcommands import use_subcommand
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -242,7 +243,7 @@ def make_command_formatter(
     target = get_last_target_options(log, for_gates=for_gates, api_only=api_only)
     last_arguments = _find_last_command(log.lines).split()[1:]
     return lambda *options: shlex.join(
-        [COMMAND.gates, *_use_subcommand(options, last_arguments), *target]
+        [COMMAND.gates, *use_subcommand(options, last_arguments), *target]
     )
 
 
@@ -265,24 +266,6 @@ def get_restore_options(log: LogState) -> list[str]:
 def _list_restore_scenarios(log: LogState) -> list[str]:
     """Return the scenarios of a restore's last step, which keep the lab's lost servers lost."""
     return _parse_scenario_options(_find_last_command(filter(get_restore_step, log.lines)))
-
-
-def _use_subcommand(options: Sequence[str], last_arguments: Sequence[str]) -> Sequence[str]:
-    """Return pytest's options as a subcommand, if the operator has typed one last time."""
-    if COMMAND.gates != COMMAND_NAME or "-m" in last_arguments:
-        return options
-    markers = ["health", *(marker for kind in RUN_KINDS for marker in kind.markers)]
-    uses_run = "run" in last_arguments[:1]
-    match options:
-        case ["-m", marker, *rest] if marker in markers:
-            # The subcommands take checks and nodes as positional arguments.
-            arguments = (re.sub(r"^--(check|rke2-node)=", "", word) for word in rest)
-            return [*marker.split("_"), *arguments]
-        case ["-m", marker, *rest] if uses_run and re.fullmatch(r"gate_\w+", marker):
-            return ["run", marker.removeprefix("gate_"), *rest]
-        case [selection, *rest] if uses_run and selection.startswith("--gate="):
-            return ["run", selection.removeprefix("--gate="), *rest]
-    return options
 
 
 def was_interrupted(record: GateRecord) -> bool:

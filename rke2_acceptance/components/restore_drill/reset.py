@@ -20,7 +20,13 @@ from rke2_acceptance.cluster.queries.host.machine import SERVER_DB_DIR
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import HostCommand
-from rke2_acceptance.cluster.queries.results import excerpt, format_exit_status, require_executed
+from rke2_acceptance.cluster.queries.results import (
+    excerpt,
+    format_exit_status,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.restore_drill.snapshot import remove_markers
 from rke2_acceptance.drills.step import Step
@@ -37,6 +43,7 @@ if TYPE_CHECKING:
 NODE_STATE_DIR: Final = "/var/lib/rancher/rke2-acceptance"
 MAX_OUTPUT_BYTES: Final = 2_000_000
 
+_ENDED_UNIT: Final = re.compile(r"(?am)^(rke2-reset-[\w-]+\.service) +\S+ +\S+ +(?:exited|failed) ")
 _OLD_DATABASE_PATH = re.compile(rf"{re.escape(SERVER_DB_DIR)}\.before-[A-Za-z0-9-]+")
 
 
@@ -80,6 +87,13 @@ def get_reset_stderr_path(run: str) -> str:
 
 class ClusterResets(Observer):
     """Queries of the cluster resets that this suite started."""
+
+    @query
+    def ended_units(self, node: Node) -> Query[list[str]]:
+        """Return the names of the units of all resets that have succeeded or failed."""
+        command = f"systemctl list-units --plain --no-legend '{get_reset_unit_name('*')}'"
+        result = yield self.command_on(node.name, command)
+        return parse_stdout(require_success(result), _ENDED_UNIT.findall)
 
     @query
     def reset_run(self, node: Node, run: str) -> Query[ResetRun]:

@@ -18,6 +18,7 @@ from rke2_acceptance.components.nodes.restore_guard import (
     DrillMark,
     RestoreGuards,
 )
+from rke2_acceptance.components.restore_drill.reset import ClusterResets
 from rke2_acceptance.components.restore_drill.seal import (
     RESTORE_GATE,
     ServerSeal,
@@ -25,6 +26,7 @@ from rke2_acceptance.components.restore_drill.seal import (
 from rke2_acceptance.components.restore_drill.snapshot import Markers, remove_markers
 from rke2_acceptance.drills.notes import format_notes, summarize_finding
 from rke2_acceptance.drills.recovery import Recovery
+from rke2_acceptance.drills.step import build_unit_cleanup_requests
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.records.applylog.state.drills import (
     UnfinishedDrill,
@@ -111,7 +113,7 @@ def list_drill_marks(run: RunState) -> list[DrillMark]:
 
 
 def clean_up_restore_drills(run: RunState) -> list[str]:
-    """Remove the timers, guards, marks and marker ConfigMaps of all restore drills.
+    """Remove the timers, units, guards, marks and marker ConfigMaps of all restore drills.
 
     Call this only if the servers are healthy and no drill can be running. It asks the servers, so
     it also covers the drills of other logs. It returns the errors.
@@ -129,6 +131,7 @@ def clean_up_restore_drills(run: RunState) -> list[str]:
         for node in guarded:
             for unit in DrillUnits(cluster, run.client).leftovers(node):
                 run_ids.update(_UNIT_OF_RUN.findall(unit.name))
+        remove_ended_reset_units(_create_context(run, run.ledger.run))
         # If only the guard is left, the step `end` of any run removes it.
         for run_id in sorted(run_ids) or [run.ledger.run]:
             context = _create_context(run, run_id)
@@ -138,6 +141,18 @@ def clean_up_restore_drills(run: RunState) -> list[str]:
     except (CheckFailedError, InconclusiveError) as error:
         return [str(error)]
     return []
+
+
+def remove_ended_reset_units(context: DrillContext) -> None:
+    """Remove the units that systemd keeps after resets. A running reset is never stopped.
+
+    They are listed, because a gated restore removes everything else that names the drill's run.
+    """
+    cluster = context.cluster
+    first = cluster.first_control_plane
+    for unit in ClusterResets(cluster, context.client).ended_units(first):
+        for request in build_unit_cleanup_requests(first, unit, cluster.limits.command):
+            context.client.send([request])
 
 
 def _create_context(run: RunState, run_id: str) -> DrillContext:

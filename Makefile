@@ -77,6 +77,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'new servers, and an overwritten restore' $(python) -m machines acceptance --fault restore-new-servers --fault restore-overwrite
 	@.ci/step 'the rollback of an upgrade' $(python) -m machines acceptance --fault rollback
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
+	@.ci/step 'the ways out of a FREEZE' $(python) -m machines acceptance --fault freeze
 
 bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes
 	@.ci/step 'benchmarks' .ci/bench

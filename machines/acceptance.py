@@ -18,6 +18,7 @@ from machines import (
     ceph_secret,
     dirs,
     faults,
+    freeze,
     gateway_plan,
     health,
     health_faults,
@@ -167,6 +168,8 @@ class AcceptanceRun:
                     interrupted_restore.verify_interrupted_restore(
                         case, self._copy_reports(f"seal-{interrupted_restore.CASES.index(case)}")
                     )
+        if Stage.FREEZE in selected:
+            freeze.verify_freeze(self._copy_reports(Stage.FREEZE), self.counter.step)
         if Stage.DRILLS in selected:
             self._verify_drills()
         server_faults = [

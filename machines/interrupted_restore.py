@@ -1,4 +1,4 @@
-"""Interrupts a restore before its reset by killing pytest or cutting off the bastion."""
+"""Interrupts the restore drill by killing pytest or cutting off the bastion."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def verify_interrupted_restore(case: InterruptionCase, reports: Path) -> None:
         LabError: The lab did not recover.
     """
     suite.attest_unsupported_gates(reports, ("C.5", "C.6", "F6-2"))
-    run_id = _run_and_interrupt(case, reports).log_lines[0]["run"]
+    run_id = run_and_interrupt(case, reports, _UNDO_TIMER_SECONDS).log_lines[0]["run"]
     first, peer, _ = map(Container, topology.CONTROL_PLANES)
     if case.kills_runner and case.log_line.startswith("reset"):
         _require_command_fails(peer, "systemctl", "start", "rke2-server")
@@ -76,14 +76,15 @@ def verify_interrupted_restore(case: InterruptionCase, reports: Path) -> None:
     lab.wait_until_healthy()
 
 
-def _run_and_interrupt(case: InterruptionCase, reports: Path) -> suite.SuiteRun:
-    """Run the restore drill with short undo timers and interrupt it as the case says."""
-    inventory = lab.get_inventory_path().with_name("short-timers.yaml")
+def run_and_interrupt(case: InterruptionCase, reports: Path, undo_seconds: int) -> suite.SuiteRun:
+    """Run the restore drill with undo timers of this length, and interrupt it as the case says."""
+    inventory = lab.get_inventory_path().with_name("interrupted.yaml")
     text = lab.get_inventory_path().read_text()
     inventory.write_text(
-        re.sub(r"undo_outage: \d+", f"undo_outage: {_UNDO_TIMER_SECONDS}, connect: 3", text)
+        re.sub(r"undo_outage: \d+", f"undo_outage: {undo_seconds}, connect: 3", text)
     )
     selection = (f"--inventory={inventory}", "--gate=F6-1,P1,P2,P3,P4,F6-3", AUTHORIZE_OPTION)
+    (reports / "struck").unlink(missing_ok=True)
     try:
         result = suite.run_suite(
             ("-p", "selftests.drills.killing", *selection),

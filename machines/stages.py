@@ -22,6 +22,7 @@ class Stage(StrEnum):
         FIRST_CONTACT: The first-contact script on one machine with real pods.
         FIRST_SEAL: A restore that is killed just before its reset.
         SEAL: A restore that is interrupted at each kind of step.
+        FREEZE: F6 with a closed port, and both ways out of a kill just after its reset.
         DRILLS: The drills of the control planes.
         WORKERS: The phases and drills of the workers.
         CEPH: The workers, and then the routing to Ceph.
@@ -35,7 +36,8 @@ class Stage(StrEnum):
         RESTORE_NEW_SERVERS: On real pods, lost servers that run before the reset, and are replaced.
         RESTORE_OVERWRITE: On real pods, old servers that overwrite the restored data.
         KEEP_DATA: On real pods, `restore before --keep-data` after two servers have lost power.
-        KEEP_DATA_KILLED: The same as KEEP_DATA, but the survivor's etcd is killed too.
+            They run again for a moment just before the reset.
+        KEEP_DATA_KILLED: The same power cut without that return. The survivor's etcd is killed.
         ROLLBACK: On real pods, the rollback of an upgrade from staged artifacts.
         PODS: On real pods, the overlay, a healthy cluster and four faults of POD_CAUSES.
         POD_HEALTH: On real pods, the health command with five broken workloads.
@@ -58,6 +60,7 @@ class Stage(StrEnum):
     FIRST_CONTACT = "first-contact"
     FIRST_SEAL = "first-seal"
     SEAL = "seal"
+    FREEZE = "freeze"
     DRILLS = "drills"
     WORKERS = "workers"
     CEPH = "ceph"

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 AUTHORIZE_OPTION: Final = "--authorize=Machines Lab"
 RESET_TITLE: Final = "Reset etcd"
+REFUSED_STATUS: Final = 75
 _LOGIN_OPTION: Final = f"--ssh {SERVER_ALIAS}"
 _COMMANDS_HEADING: Final = "Run on this workstation:"
 _ACTION_TITLE: Final = re.compile(r"Step \d+ of about \d+: (.*)")

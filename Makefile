@@ -57,6 +57,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'the first-contact script' $(python) -m machines acceptance --fault first-contact
 	@.ci/step 'discovery from one SSH login' $(python) -m machines acceptance --fault ssh
 	@.ci/step 'health under real faults' $(python) -m machines acceptance --fault health
+	@.ci/step 'the gates against a real Ceph' $(python) -m machines acceptance --fault ceph-storage
 	@.ci/step 'the upgrade playbook' $(python) -m machines acceptance --fault upgrade
 	@.ci/step 'health on broken pods' $(python) -m machines acceptance --fault pod-health
 	@.ci/step 'the network test under real faults' $(python) -m machines acceptance --fault pod-network

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from machines import (
     ceph_secret,
+    ceph_verification,
     dirs,
     faults,
     freeze,
@@ -137,6 +138,9 @@ class AcceptanceRun:
             return
         if selected - STANDALONE_STAGES:
             self._run_runbook_phases(selected)
+        if Stage.CEPH_STORAGE in selected:
+            folder = self.folder / Stage.CEPH_STORAGE
+            ceph_verification.verify_ceph_storage(folder, self.counter.step)
         if Stage.SSH in selected:
             ssh_discovery.verify_discovery(self.folder / Stage.SSH, self.counter.step)
         if Stage.HEALTH in selected:

@@ -42,6 +42,7 @@ class Layers:
     rke2: Path
     units: Path
     container_runtime: Path | None = None
+    ceph: Path | None = None
 
     @property
     def has_real_pods(self) -> bool:
@@ -51,7 +52,8 @@ class Layers:
     @property
     def directories(self) -> tuple[Path, ...]:
         """Return the layers with the topmost one first."""
-        return tuple(filter(None, (self.units, self.rke2, self.container_runtime, self.image)))
+        layers = (self.units, self.rke2, self.container_runtime, self.ceph, self.image)
+        return tuple(filter(None, layers))
 
     @property
     def lowerdir(self) -> str:

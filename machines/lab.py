@@ -14,7 +14,9 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Final
 
 from machines import (
+    ceph_layer,
     ceph_routing,
+    ceph_storage,
     cgroups,
     cluster,
     dirs,
@@ -169,11 +171,22 @@ def _advance_to_phase(phase: topology.Phase, layers: Layers) -> None:
         ceph_routing.create_bastion_checkout()
         gateway_plan.prepare_gateway_plan()
     else:
-        monitors.start_monitor(layers)
+        _start_ceph(layers)
         with progress_step("routing the nodes to Ceph"):
             gateway.attach_ceph_interface()
             ceph_routing.enable_ceph_routing()
             gateway.configure_ceph_routing()
+
+
+def _start_ceph(layers: Layers) -> None:
+    """Start Ceph, commit the driver's settings, and give the suite read-only access to Ceph."""
+    layer = ceph_layer.build_ceph_layer(layers.image)
+    monitors.start_monitor(dataclasses.replace(layers, ceph=layer))
+    ceph_storage.start_storage()
+    ceph_storage.install_clients(layer)
+    ceph_storage.merge_csi_settings(ceph_storage.run_ceph("fsid"))
+    with get_inventory_path().open("a") as stream:
+        stream.write(f"names: {json.dumps(ceph_storage.INVENTORY_NAMES)}\n")
 
 
 def boot_machines(
@@ -245,6 +258,7 @@ def check_lab_healthy(phase: topology.Phase) -> list[str]:
         )
     if phase.includes(topology.Phase.F):
         problems += [*monitors.check_monitor_healthy(), *gateway.check_ceph_interface_address()]
+        problems += ceph_storage.check_storage_healthy()
     return problems
 
 

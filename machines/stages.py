@@ -26,6 +26,7 @@ class Stage(StrEnum):
         DRILLS: The drills of the control planes.
         WORKERS: The phases and drills of the workers.
         CEPH: The workers, and then the routing to Ceph.
+        CEPH_STORAGE: The gates before the RBD driver, compared with a real `rbd create`.
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
         UPGRADE: The manual's upgrade playbook, run by Ansible.
@@ -64,6 +65,7 @@ class Stage(StrEnum):
     DRILLS = "drills"
     WORKERS = "workers"
     CEPH = "ceph"
+    CEPH_STORAGE = "ceph-storage"
     HEALTH = "health"
     SSH = "ssh"
     UPGRADE = "upgrade"
@@ -96,6 +98,7 @@ STANDALONE_STAGES: Final = frozenset(
         Stage.SNAPSHOTS,
         Stage.TESTINFRA,
         Stage.PREFLIGHT,
+        Stage.CEPH_STORAGE,
         Stage.HEALTH,
         Stage.SSH,
         Stage.UPGRADE,

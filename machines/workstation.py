@@ -178,6 +178,13 @@ def run_git(*arguments: str, folder: str = INFRASTRUCTURE_DIR) -> str:
     ).stdout.strip()
 
 
+def merge_infrastructure_files(message: str, files: Mapping[str, str]) -> None:
+    """Commit and push the files in the infrastructure checkout, as after a merged pull request."""
+    folder = dirs.get_state_dir() / INFRASTRUCTURE_DIR
+    _commit_files(folder, message, files)
+    _push(folder)
+
+
 def _create_infrastructure_repo(folder: Path) -> str:
     """Create the infrastructure checkout and return the commit that adds /etc/rancher/rke2."""
     _init_and_clone(folder)

@@ -38,8 +38,14 @@ def build_runtime_layer(image: Path) -> Path:
     Raises:
         LabError: apt failed. The message includes the end of its output.
     """
-    key = hashlib.sha256(repr((image.name, _INSTALL_SCRIPT)).encode()).hexdigest()[:16]
-    target = dirs.get_cache_dir() / f"layer-runtime-{key}"
+    description = "installing containerd, runc, the CNI plugins and iptables"
+    return build_package_layer(image, "runtime", _INSTALL_SCRIPT, description)
+
+
+def build_package_layer(image: Path, name: str, script: str, description: str) -> Path:
+    """Return the cached layer with what the script changes in the image, and build it if needed."""
+    key = hashlib.sha256(repr((image.name, script)).encode()).hexdigest()[:16]
+    target = dirs.get_cache_dir() / f"layer-{name}-{key}"
     if target.is_dir():
         return target
     with dirs.build_atomically(target) as partial:
@@ -49,9 +55,9 @@ def build_runtime_layer(image: Path) -> Path:
             directory.mkdir(parents=True)
         options = f"lowerdir={image},upperdir={partial},workdir={scratch}/work"
         mount = shlex.join(["mount", "-t", "overlay", "overlay", "-o", options, "root"])
-        with progress_step("installing containerd, runc, the CNI plugins and iptables"):
+        with progress_step(description):
             run_command(
-                ["sh", "-c", f"{mount} && chroot root sh -euc {shlex.quote(_INSTALL_SCRIPT)}"],
+                ["sh", "-c", f"{mount} && chroot root sh -euc {shlex.quote(script)}"],
                 cwd=scratch,
                 timeout=900.0,
                 isolated=True,

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 from machines import cluster
 from machines.console import print_line
 from machines.pods.restore import power_cut, workload
-from machines.pods.restore.operator import create_operator
+from machines.pods.restore.operator import REFUSED_STATUS, RESET_TITLE, create_operator
 from machines.pods.restore.power_cut import SURVIVOR
 from machines.steps import run_until_failure
-from machines.suite import UnexpectedResultError
+from machines.suite import UnexpectedResultError, require_texts
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,9 +28,19 @@ def verify_keep_data(directory: Path, step: Step, *, kills_etcd: bool) -> None:
     """Keep the survivor's data, although it also has a snapshot, and bring the others back."""
     prefix = f"{directory.name}: "
     served: dict[str, str] = {}
-    recover = partial(_keep_data, served, kills_etcd=kills_etcd)
-    steps: dict[str, Callable[[Operator], None]] = {
-        "`--keep-data` recovers from a power cut, and a NodePort answers throughout": recover,
+    steps: dict[str, Callable[[Operator], None]]
+    # Old servers that boot can interrupt a Service, so only the stage without them probes one.
+    if kills_etcd:
+        recover = partial(_keep_data, served)
+        steps = {"`--keep-data` recovers, and a NodePort answers throughout": recover}
+    else:
+        steps = {
+            "`--keep-data` begins after a power cut": partial(_begin, served, kills_etcd=False),
+            "`next` stops for old servers that only the reset's script saw": _boot_before_reset,
+            "the loss of their writes is accepted": power_cut.accept_lost_writes,
+            "the survivor recovers": power_cut.restore_on_survivor,
+        }
+    steps |= {
         "every object from a second before the power cut exists": partial(_require_kept, served),
         "both old servers boot with RKE2 enabled, and take the VIP": power_cut.boot_old_servers,
         "`next` notices them, and they rejoin": power_cut.rejoin_old_servers,
@@ -61,11 +71,27 @@ def _cut_power(*, kills_etcd: bool) -> dict[str, str]:
     return served
 
 
-def _keep_data(served: dict[str, str], operator: Operator, *, kills_etcd: bool) -> None:
-    """Record the objects in `served`, cut the power, and recover from the login to the survivor."""
+def _begin(served: dict[str, str], operator: Operator, *, kills_etcd: bool) -> None:
+    """Record the objects in `served`, cut the power, and begin from the login to the survivor."""
+    served.update(_cut_power(kills_etcd=kills_etcd))
+    power_cut.begin_keeping_data(operator)
+
+
+def _boot_before_reset(operator: Operator) -> None:
+    """Let the old servers take writes after the reset was printed, and go off before `next`."""
+    operator.follow(until=RESET_TITLE)
+    power_cut.power_on_two_servers()
+    power_cut.write_config_maps(power_cut.FIRST_SERVER, "unseen-", _LATE_WRITES)
+    require_texts(operator.run_action(status=REFUSED_STATUS), ["etcd runs on"])
+    power_cut.power_off_two_servers()
+    workload.shorten_arp_timeout()
+    require_texts(operator.run_restore("next", status=1), power_cut.SIGHTING_TEXTS)
+
+
+def _keep_data(served: dict[str, str], operator: Operator) -> None:
+    """Cut the power, kill the survivor's etcd, and recover while a Service is probed."""
     with workload.require_undisturbed_pods():
-        served.update(_cut_power(kills_etcd=kills_etcd))
-        power_cut.begin_keeping_data(operator)
+        _begin(served, operator, kills_etcd=True)
         power_cut.restore_on_survivor(operator)
 
 

@@ -10,7 +10,12 @@ from typing import TYPE_CHECKING, Final
 from machines import cluster, health, lab, topology
 from machines.errors import LabError
 from machines.pods.restore import empty_machines, power_cut, workload
-from machines.pods.restore.operator import AUTHORIZE_OPTION, RESET_TITLE, create_operator
+from machines.pods.restore.operator import (
+    AUTHORIZE_OPTION,
+    REFUSED_STATUS,
+    RESET_TITLE,
+    create_operator,
+)
 from machines.pods.restore.power_cut import FIRST_SERVER, SURVIVOR
 from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError, require_texts
@@ -23,11 +28,9 @@ if TYPE_CHECKING:
 
 _PREFIX: Final = "restore-new-servers: "
 _LATE_WRITES: Final = 11
-_SIGHTING: Final = "ran after the database of"
 _CORRECTION: Final = re.compile(r"(?m)^[ \w]*?(sed -i\S* .*)$")
 _HARMFUL_ADVICE: Final = re.compile(r"power (?:it|them) off|--off=|--back=")
 _MAX_CORRECTIONS: Final = 4
-_REFUSED_STATUS: Final = 75
 
 
 @dataclass(slots=True)
@@ -65,14 +68,14 @@ def _write_before_reset(team: _Team) -> None:
     power_cut.power_off_two_servers()
     workload.shorten_arp_timeout()
     operator.output = printed_reset
-    require_texts(operator.run_action(status=_REFUSED_STATUS), ["a lost server has run"])
-    require_texts(operator.run_restore("next", status=1), [_SIGHTING, "lost-writes"])
+    require_texts(operator.run_action(status=REFUSED_STATUS), ["a lost server has run"])
+    require_texts(operator.run_restore("next", status=1), power_cut.SIGHTING_TEXTS)
 
 
 def _take_over(team: _Team) -> None:
     """Require that a colleague, who has never seen those servers run, gets the same STOP."""
     power_cut.begin_keeping_data(team.colleague)
-    require_texts(team.colleague.run_restore("next", status=1), [_SIGHTING, "lost-writes"])
+    require_texts(team.colleague.run_restore("next", status=1), power_cut.SIGHTING_TEXTS)
 
 
 def _abandon(team: _Team) -> None:
@@ -94,8 +97,7 @@ def _accept_loss(team: _Team) -> None:
     kept = team.late_writes
     operator.forget_inventory()
     _write_before_reset(team)
-    acceptance = "--accept=lost-writes: the lab has caused this"
-    require_texts(operator.run_restore("next", acceptance, AUTHORIZE_OPTION), [RESET_TITLE])
+    power_cut.accept_lost_writes(operator)
     power_cut.restore_on_survivor(operator)
     served = power_cut.list_served_objects(SURVIVOR)
     if problems := power_cut.check_same_objects({"the survivor": served}, kept, team.late_writes):

@@ -14,7 +14,7 @@ from machines.container import Container
 from machines.errors import LabError
 from machines.pods.cluster import list_objects
 from machines.pods.restore import workload
-from machines.pods.restore.operator import AUTHORIZE_OPTION
+from machines.pods.restore.operator import AUTHORIZE_OPTION, RESET_TITLE
 from machines.suite import UnexpectedResultError, require_texts
 
 if TYPE_CHECKING:
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 # The first server has the highest priority for the VIP, so it takes the agents back when it boots.
 SURVIVOR: Final = Container(topology.CONTROL_PLANES[1])
 FIRST_SERVER: Final = Container(topology.CONTROL_PLANES[0])
+SIGHTING_TEXTS: Final = ("ran after the database of", "lost-writes")
 # Kubernetes itself deletes pods, Events and Leases during an outage, so they are not compared.
 _KINDS: Final = "nodes,namespaces,deployments,daemonsets,services,secrets,configmaps"
 
@@ -110,6 +111,12 @@ def begin_keeping_data(operator: Operator) -> None:
     """Begin a restore from the login to the survivor, for which `--keep-data` must be offered."""
     require_texts(operator.run_restore("before", AUTHORIZE_OPTION, status=4), ["--keep-data"])
     operator.confirm_draft()
+
+
+def accept_lost_writes(operator: Operator) -> None:
+    """Accept the loss of the old servers' writes, and require that the reset is printed again."""
+    acceptance = "--accept=lost-writes: the lab has caused this"
+    require_texts(operator.run_restore("next", acceptance, AUTHORIZE_OPTION), [RESET_TITLE])
 
 
 def restore_on_survivor(operator: Operator) -> None:

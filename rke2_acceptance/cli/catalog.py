@@ -392,15 +392,15 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
             yield "escalation", f"Only when both are ruled out, see `{command}`."
         else:
             yield from _label_first_lines(rollback.rows)
+    if gate.acceptable:
+        yield "accept", "Repair a failure if you can. To go on without a repair, record why:"
+        yield "", f"{COMMAND_NAME} --accept='{gate.id}: REASON' --operator=NAME"
     yield "plan", f"{COMMAND_NAME} plan {gate.id}"
     authorization = " --authorize=NAME" if gate.needs_authorization else ""
     attestation = f" --operator=NAME --attest='{gate.id}=TEXT'" if gate.attested else ""
     if gate.impact:
         yield "impact", f"the command below {gate.impact}"
     yield "run", f"{COMMAND_NAME} run {gate.id}{authorization}{attestation}"
-    if gate.acceptable:
-        yield "accept", "Repair a failure if you can. To go on without a repair, record why:"
-        yield "", f"{COMMAND_NAME} --accept='{gate.id}: REASON' --operator=NAME"
 
 
 def _format_rollbacks(phase: Step, graph: TaskGraph) -> Iterator[str]:

@@ -66,6 +66,14 @@ def test_every_request_is_declared_or_shown_in_the_plan(gate):
     ):
         getattr(query.owner(world.cluster, planner), query.name)(*args)
     later = {request for step in planner.entries if step.only_if for request in step.requests}
+    if gate in {"C.1", "C.2"}:
+        # These requests follow only a connection that has failed.
+        after_failure = ("sudo -n ss -Hltn", "for a in <server>")
+        later = {
+            request
+            for request in later
+            if not getattr(request, "command", "").startswith(after_failure)
+        }
     assert set(world.sent) == declared | later
 
 

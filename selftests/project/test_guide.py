@@ -91,6 +91,13 @@ def assert_pytest_accepts(arguments, reports):
     extra = {"--lab", f"--reports={reports}"}
     names = {argument.partition("=")[0] for argument in arguments}
     discovers = not names.isdisjoint({"--ssh", "--kubeconfig", "--context"})
+    if "--accept" in names and "--operator" in names:
+        # This refusal also comes after the options have been parsed.
+        assert "the log has no result of it" in suite(*arguments, *extra).text
+        return
+    if "--clear-latch" in names:
+        # Without a scenario, no server of the lab runs, so the cluster has not recovered.
+        extra.add("--scenario=phase-g")
     if discovers or not any(argument.startswith(OPTIONS_WITHOUT_PLAN) for argument in arguments):
         extra.add("--plan")
     result = suite(*arguments, *sorted(extra - set(arguments)))

@@ -14,6 +14,7 @@ IMPORTED_NAMES = {
     "_pytest.config:get_config",
     "_pytest.junitxml:xml_key",
     "_pytest.pathlib:ImportMode",
+    "_pytest.pathlib:fnmatch_ex",
     "_pytest.pathlib:import_path",
     "_pytest.runner:SetupState",
     "_pytest.runner:runtestprotocol",

@@ -221,7 +221,7 @@ def test_a_line_for_known_hosts_can_be_copied_whole():
     ("option", "last"),
     [
         ("--ping", "warning: the gates for Argo CD need argocd"),
-        ("--clear-latch=ops: nothing was left", "  rke-cp03: rke2-server.service is inactive"),
+        ("--clear-latch=ops: nothing was left", "repair that first"),
         ("--gate=C.99", "ERROR: "),
     ],
 )

@@ -139,6 +139,8 @@ class VipFailover(Drill):
         return check_all(
             lambda: check_api_ready(self.api.readyz_through_vip(), self.context.cluster),
             lambda: check_no_packet_loss(self.network.ping_vip()),
+            # A server with a lower priority claims the VIP later, and the wait may have missed it.
+            self._check_vip_on_successor,
         )
 
     def _check_vip_on_successor(self) -> Findings:

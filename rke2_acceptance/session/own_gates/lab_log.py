@@ -16,7 +16,9 @@ class LabLog:
     """Reads that log without the suite's own measurements. On a real cluster it is empty."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._path = cluster.source.with_name("commands.jsonl") if cluster.rehearsal else None
+        # A cluster that could not be discovered has no inventory file.
+        has_log = cluster.rehearsal and cluster.source.name
+        self._path = cluster.source.with_name("commands.jsonl") if has_log else None
         self._excluded: list[range] = []
 
     @property

@@ -93,7 +93,7 @@ def test_real_applications_give_their_causes(title, g6, g7):
         assert bool(findings) == bool(causes), findings
         assert [cause for cause in causes if cause not in " ".join(findings)] == []
         for finding in findings:
-            assert finding.hint.startswith("on wetopi-ops01: KUBECONFIG=")
+            assert finding.hint.startswith('on wetopi-ops01: PATH="$PATH:$HOME/bin" KUBECONFIG=')
             assert finding.hint.endswith(FORWARD)
 
 

@@ -79,8 +79,8 @@ FIRST = f"plugin-{WORKERS[0]}"
         ({"x": pod("x", PLUGIN, "rke-cp01", ready=False)}, "`x` on rke-cp01 is Running, not Ready"),
         ({f"provisioner-{n}": None for n in range(3)}, "no pod in kube-system has the label compo"),
         ({"provisioner-2": pod("provisioner-2", PROVISIONER, "", phase="Pending")}, "is Pending"),
-        ({"provisioner-2": pod("provisioner-2", PROVISIONER, WORKERS[2], phase="Succeeded")},
-         "is Succeeded"),
+        ({f"provisioner-{n}": pod(f"provisioner-{n}", PROVISIONER, WORKERS[n], phase="Succeeded")
+          for n in range(3)}, "is Succeeded"),
         ({"provisioner-2": pod("provisioner-2", PROVISIONER, WORKERS[2],
                                deletionTimestamp="2026-11-30T12:00:00Z")}, "is Terminating"),
         # The driver's other components must be ready too.

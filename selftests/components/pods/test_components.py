@@ -32,7 +32,19 @@ def condition(status, kind="Ready", **more):
 def broken(gate, **status):
     world = build_joined_world()
     world.pod(COMPONENTS[gate][0])["status"] |= status
+    if status.get("phase") in {"Failed", "Succeeded"}:
+        # A finished pod is ignored beside running ones, which may have replaced it.
+        key, value = COMPONENTS[gate][1].split("=")
+        for pod in world.pods:
+            if pod["metadata"]["labels"].get(key) == value:
+                pod["status"] |= status
     return world
+
+
+@pytest.mark.parametrize("gate", ["D2.operator", *PER_NODE_GATES])
+def test_an_evicted_pod_does_not_count_among_the_required_ones(world, gate):
+    world.pod(COMPONENTS[gate][0])["status"] |= {"phase": "Failed", "reason": "Evicted"}
+    run_gate(world, gate).expect("FAIL", waited=GRACE)
 
 
 @each_gate

@@ -17,7 +17,6 @@ from machines import (
     gateway,
     gateway_plan,
     lab,
-    monitors,
     render,
     topology,
     workers,
@@ -185,7 +184,7 @@ def test_a_healthy_lab_advances_without_being_recreated(state, monkeypatch):
     for module, name, step in (
         (ceph_routing, "create_bastion_checkout", "checkout"),
         (gateway_plan, "prepare_gateway_plan", "plan"),
-        (monitors, "start_monitor", "monitor"),
+        (lab, "_start_ceph", "monitor"),
         (gateway, "attach_ceph_interface", "leg"),
         (ceph_routing, "enable_ceph_routing", "flip"),
         (gateway, "configure_ceph_routing", "configure"),

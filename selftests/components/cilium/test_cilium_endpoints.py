@@ -114,6 +114,8 @@ def test_a_cluster_without_pods_is_inconclusive(world):
 def test_many_failing_pods_are_truncated_but_all_recorded(world):
     for number in range(20):
         world.copy("coredns-1", f"early-{number:02}")
+        address = f"10.64.3.{200 + number}"
+        world.pod(f"early-{number:02}")["status"] |= {"podIP": address, "podIPs": [{"ip": address}]}
     outcome = run_gate(world, "E.6")
     assert "and 10 more pods" in outcome.text
     assert len(outcome.facts["pod network"]["exceptions"]) == 20

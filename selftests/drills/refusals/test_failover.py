@@ -160,3 +160,15 @@ def test_a_strict_failover_goal_does_not_shorten_the_undo(drill, monkeypatch):
     drill.wait_for_recovery()
     assert drill.messages.undone.endswith(f"VIP on {CP01}")
     assert not polls
+
+
+def test_a_second_server_that_takes_the_vip_a_moment_later_fails_the_drill(hosts, drill):
+    ping_vip = drill.network.ping_vip
+
+    def ping_while_a_second_server_takes_over():
+        assign_vip(hosts.servers, CP02, CP03)
+        return ping_vip()
+
+    drill.network = Mock(ping_vip=ping_while_a_second_server_takes_over)
+    with pytest.raises(CheckFailedError, match="must be only on"):
+        run(drill)

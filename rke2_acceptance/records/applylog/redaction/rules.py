@@ -261,7 +261,7 @@ REDACTION_RULES = (
     Rule(re.compile(r"(?<![A-Za-z0-9+/])AQ[A-Za-z0-9+/]{36}=="), REDACTED_MARKER, ("aq",)),
     # A Ceph key of the type aes256k.
     Rule(
-        re.compile(r"(?<![A-Za-z0-9+/])Ag[A-D][A-Za-z0-9+/]{56}="),
+        re.compile(r"(?<![A-Za-z0-9+/])(?:AgA|AgB|AgC|AgD)[A-Za-z0-9+/]{56}="),
         REDACTED_MARKER,
         ("aga", "agb", "agc", "agd"),
     ),

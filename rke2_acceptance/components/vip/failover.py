@@ -138,10 +138,14 @@ class VipFailover(Drill):
         self.context.clear_cache()
         return check_all(
             lambda: check_api_ready(self.api.readyz_through_vip(), self.context.cluster),
-            lambda: check_no_packet_loss(self.network.ping_vip()),
+            lambda: self.context.or_placeholder(self._check_ping, ()),
             # A server with a lower priority claims the VIP later, and the wait may have missed it.
             self._check_vip_on_successor,
         )
+
+    def _check_ping(self) -> Findings:
+        """Return a finding unless every ping to the virtual IP is answered."""
+        return check_no_packet_loss(self.network.ping_vip())
 
     def _check_vip_on_successor(self) -> Findings:
         """Return a finding unless only one node that may take over holds the virtual IP."""

@@ -63,7 +63,7 @@ _PATH_NOT_IN_COMMIT = re.compile(
 )
 _CLUSTER_ID = re.compile(r"(?:^|[\s,{-])['\"]?clusterID['\"]?\s*:\s*(?P<value>[^\s#,}][^#,}]*)")
 # An entry of the list can have brackets of its own, as in `[v2:ADDRESS:3300,v1:ADDRESS:6789]`.
-_MONITORS = re.compile(r"""monitors['"]?:\s*(\[(?:[^][]|\[[^][]*\])*+\]|(?:-[ \t]+\S+\s*)+)""")
+_MONITORS = re.compile(r"""monitors['"]?:\s*(\[(?>[^][]|\[[^][]*\])*+\]|(?:-[ \t]+\S+\s*)+)""")
 _IPV4 = re.compile(r"\b\d{1,3}(?:\.\d{1,3}){3}\b")
 _ENDPOINT = re.compile(rf"({_IPV4.pattern}):(\d{{1,5}})\b")
 _YAML_NULL = re.compile(r"^(?:~|null|Null|NULL)$")

@@ -145,7 +145,8 @@ class Examiner:
 
     def _explain_gate_failure(self, attempt: GateAttempt, error: Exception) -> list[Explanation]:
         """Explain the measured causes of a gate's findings, and then the findings that remain."""
-        from rke2_acceptance.session.gate_causes import CauseFinder, has_split_etcd, refer_to_role
+        from rke2_acceptance.session.cause_matching import has_split_etcd
+        from rke2_acceptance.session.gate_causes import CauseFinder, refer_to_role
 
         run = self.run
         findings = split_into_findings(error)

@@ -12,7 +12,6 @@ import msgspec
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Fix,
     format_findings,
@@ -20,7 +19,7 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient, prefetch
 from rke2_acceptance.cluster.queries.query import run_query
-from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.drills.advice import adapt_advice
@@ -32,10 +31,11 @@ from rke2_acceptance.operations.health.examination.gate_causes import (
 )
 from rke2_acceptance.operations.health.repair_filter import filter_findings
 from rke2_acceptance.records.applylog.explanations import CAUSES, Explanation
+from rke2_acceptance.session.cause_matching import list_subjects, match_causes
 from rke2_acceptance.session.records import serialize_finding
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.findings import Finding
@@ -95,38 +95,16 @@ class CauseFinder:
         # The transport's own findings already name their cause, and a login must not be repeated.
         if is_inconclusive and all(finding.cause and finding.code for finding in findings):
             return [], []
-        cluster = self.run.cluster
-        options = [
-            _list_options(cluster, attempt, finding, is_inconclusive=is_inconclusive)
-            for finding in findings
-        ]
-        names = {name.partition(" ")[0] for groups in options for row in groups for name in row}
-        causes = Causes()
-        if not names.isdisjoint(Cause):
-            causes = self._measure(attempt, findings, is_inconclusive=is_inconclusive)
-        used: dict[str, Finding] = {}
-        linked = []
-        unexplained = []
-        for finding, groups in zip(findings, options, strict=True):
-            matches = [_find_cause(causes, finding, group) for group in groups]
-            chains = [causes.list_chain(match) for match in matches if match]
-            if chains and all(matches):
-                used |= {cause.id: cause for chain in chains for cause in chain}
-                linked.append(finding.copy_with(symptom_of=(chains[0][0].id,)))
-            else:
-                # If the repair or the reason for a failed query is known, logs would only mislead.
-                has_repair = isinstance(finding.hint, Fix)
-                if not (finding.cause and (is_inconclusive or has_repair)):
-                    unexplained.append(finding)
-                # A second cluster must be read first, and its card says which servers are down.
-                if not has_split_etcd(findings):
-                    used |= {cause.id: cause for cause in _list_outages(cluster, causes, finding)}
-                # Whether the gates among these names have failed is known only after the run.
-                gates = groups[0] if len(groups) == 1 and not finding.cause else []
-                linked.append(finding.copy_with(symptom_of=tuple(filter(_is_gate, gates))))
-        explanations = self._record(attempt, list(used.values()), causes)
-        error.args = (format_findings(linked, since=getattr(message, "since", "")),)
-        return unexplained, explanations
+        match = match_causes(
+            self.run.cluster,
+            attempt.gate.symptom_of,
+            findings,
+            lambda: self._measure(attempt, findings, is_inconclusive=is_inconclusive),
+            is_inconclusive=is_inconclusive,
+        )
+        explanations = self._record(attempt, match.causes, self._causes)
+        error.args = (format_findings(match.linked, since=getattr(message, "since", "")),)
+        return match.unexplained, explanations
 
     def _measure(
         self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool
@@ -134,7 +112,7 @@ class CauseFinder:
         """Return the faults of the cluster, its servers and the workers that the findings name."""
         run = self.run
         cluster = run.cluster
-        names = {name for finding in findings for name in _list_subjects(cluster, finding)}
+        names = {name for finding in findings for name in list_subjects(cluster, finding)}
         workers = [node for node in cluster.workers if node.name in names]
         has_api_access = run.graph.rules.has_api_access(attempt.gate.phase)
         nodes = [*cluster.control_planes, *workers[:MAX_WORKERS]]
@@ -228,76 +206,6 @@ class CauseFinder:
             rows += self.examine_objects(pods)
         for root in roots:
             self._explanations[root.id] = [row for row in rows if root.id in row.findings]
-
-
-def _list_subjects(cluster: Cluster, finding: Finding) -> list[str]:
-    """Return the names of the nodes that a finding is about."""
-    node_names = {node.name for node in cluster.nodes}
-    return [name for name in finding.where.split(", ") if name in node_names]
-
-
-def _list_options(
-    cluster: Cluster, attempt: GateAttempt, finding: Finding, *, is_inconclusive: bool
-) -> list[list[str]]:
-    """Return the names that could explain the finding, in one list for each of its nodes."""
-    subjects = _list_subjects(cluster, finding)
-    declared = [
-        name.removeprefix(IF_INCONCLUSIVE)
-        for name in attempt.gate.symptom_of
-        if is_inconclusive or not name.startswith(IF_INCONCLUSIVE)
-    ]
-    if Cause.NOT_JOINED.on() in finding.symptom_of:
-        # A server that goes down stays a member of etcd, so that cannot explain a missing member.
-        declared = []
-    if (subjects and is_inconclusive) or finding.code == FindingCode.CHANGE_NOTHING:
-        # A query that was sent to a node, as those about etcd are, does not depend on the endpoint.
-        declared = [name for name in declared if name != Cause.ENDPOINT_DOWN]
-    return [
-        [name.replace("{node}", subject) for name in (*finding.symptom_of, *declared)]
-        for subject in subjects or [""]
-    ]
-
-
-def _find_cause(causes: Causes, finding: Finding, names: Iterable[str]) -> Finding | None:
-    """Return the measured fault that explains the finding, if one does."""
-    present = [causes.by_name[name] for name in names if name in causes.by_name]
-    if not finding.cause:
-        return next(iter(present), None)
-    # A finding that states its own cause is a separate problem, with these exceptions.
-    for cause in present:
-        is_same = finding.cause in {cause.cause, cause.observed}
-        is_missing_file = cause.code == Cause.RKE2_ABSENT and cause.where in finding.cause
-        is_about_endpoint = finding.shows == Cause.ENDPOINT_DOWN
-        if is_same or is_missing_file or is_about_endpoint:
-            return cause
-    return None
-
-
-def has_split_etcd(findings: Iterable[Finding]) -> bool:
-    """Return whether one of the findings says that there are several etcd clusters."""
-    return any(finding.shows == Cause.ETCD_SPLIT for finding in findings)
-
-
-def _list_outages(cluster: Cluster, causes: Causes, finding: Finding) -> list[Finding]:
-    """Return the faults of the servers that need their own cards beside a finding about etcd."""
-    names: list[str] = []
-    if Cause.NOT_JOINED.on() in finding.symptom_of:
-        names += [Cause.API_DOWN.on(name) for name in _list_subjects(cluster, finding)]
-    if finding.code == FindingCode.CHANGE_NOTHING:
-        # During a bring-up, the later servers have not been set up yet.
-        names += [
-            Cause.RKE2_DOWN.on(server.name)
-            for server in cluster.control_planes
-            if server.name not in causes.absent_nodes
-            if not causes.find([Cause.NOT_JOINED.on(server.name)])
-        ]
-    faults = (causes.find([name]) for name in names)
-    return [cause for fault in faults if fault for cause in causes.list_chain(fault)]
-
-
-def _is_gate(name: str) -> bool:
-    """Return whether a name in `symptom_of` stands for the failure of a gate."""
-    return name[:1].isupper()
 
 
 def refer_to_role(explanation: Explanation, cluster: Cluster) -> Explanation:

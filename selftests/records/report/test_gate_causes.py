@@ -20,8 +20,9 @@ from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import CardStatus, build_problem_cards
 from rke2_acceptance.records.report.layout import format_card, format_cards
+from rke2_acceptance.session.cause_matching import has_split_etcd
 from rke2_acceptance.session.examining import Examiner
-from rke2_acceptance.session.gate_causes import CauseFinder, has_split_etcd, refer_to_role
+from rke2_acceptance.session.gate_causes import CauseFinder, refer_to_role
 from rke2_acceptance.session.records import serialize_findings
 from selftests.components.gate_runner import run_gate
 from selftests.operations.health.harness import reply

@@ -169,6 +169,9 @@ class Finding(str):  # noqa: SLOT000
             `Fix` to declare its effects.
         symptom_of: Causes that would explain this finding. If a health run finds one of them, this
             finding is shown on that cause's card.
+        may_be_effect: Whether another fault can lead to it, as to "not Ready" or "no response".
+            Only such a finding of a built-in gate can move to the card of one of the gate's
+            possible causes. A setting, an address range or a refused login is never an effect.
         namespace: Set this for a workload, so that a tenant's problem becomes a warning. Leave
             it empty if the cause is a node, the network or storage.
         waivable_as: Further pairs of a check and a place by which a waiver may name it.
@@ -199,6 +202,7 @@ class Finding(str):  # noqa: SLOT000
     diagnose: tuple[str, ...] = ()
     fix: tuple[str, ...] = ()
     symptom_of: tuple[str, ...] = ()
+    may_be_effect: bool = False
     namespace: str = ""
     waivable_as: tuple[tuple[str, str], ...] = ()
     notify: bool = True
@@ -227,6 +231,7 @@ class Finding(str):  # noqa: SLOT000
         diagnose: Iterable[str] = (),
         fix: Iterable[str] = (),
         symptom_of: Iterable[str] = (),
+        may_be_effect: bool = False,
         namespace: str = "",
         waivable_as: Iterable[tuple[str, str]] = (),
         notify: bool = True,
@@ -248,6 +253,7 @@ class Finding(str):  # noqa: SLOT000
             "diagnose": tuple(diagnose),
             "fix": tuple(fix),
             "symptom_of": tuple(symptom_of),
+            "may_be_effect": may_be_effect,
             "namespace": namespace,
             "waivable_as": tuple(waivable_as),
             "remaining": tuple(entry for entry in (remaining or {}).items() if entry[1] > 0),

@@ -91,6 +91,12 @@ def test_the_gates_that_protect_data_and_secrets_are_never_accepted(site):
         assert "could lose data" in site.accept(gate_id)
 
 
+def test_a_gate_of_a_user_is_not_accepted(site):
+    gate = replace(get_gate("E.0"), declared_at="gates.py:1")
+    site.run.graph = SimpleNamespace(get_gate=lambda _: gate)
+    assert "only built-in gates" in site.accept("E.0")
+
+
 def test_a_line_that_accepts_such_a_gate_counts_for_nothing(site):
     site.measure("C.1", "wrong")
     _accept(site.run, site.get_status("C.1").record, "written by hand")

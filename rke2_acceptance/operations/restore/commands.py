@@ -205,6 +205,8 @@ def _hash(text: str) -> str:
 def _get_record_name(command: NodeCommand, attempt: Attempt) -> str:
     """Return the name of the file that exists while the command's latest run is a failure."""
     key = [command.attempt_id or attempt.id, command.node, command.step, *command.arguments]
+    # The script refuses a reset because of a sighting, so accepting that removes the cause.
+    key += map(str, sorted(attempt.accepted_sightings.values()))
     return FAILURE_PREFIX + _hash(shlex.join(key))
 
 

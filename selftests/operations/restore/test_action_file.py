@@ -156,6 +156,15 @@ def test_failures_are_counted_until_a_success(workstation):
     assert not list_failures(action, workstation.attempt)
 
 
+def test_refusals_no_longer_count_once_the_lost_writes_are_accepted(workstation):
+    (workstation.home / f"{ONE}.errors").write_text("a lost server has run\n")
+    action = build_action("stop")
+    workstation.run(action)
+    assert workstation.formatter.list_failures(action, workstation.attempt)
+    workstation.attempt.accepted_sightings[TWO] = 5
+    assert not workstation.formatter.list_failures(action, workstation.attempt)
+
+
 def test_a_failed_download_keeps_the_earlier_copy_and_leaves_no_part(workstation):
     action = build_action("save-database")
     assert workstation.run(action).returncode == 0

@@ -36,12 +36,16 @@ _MAX_TEXT_LENGTH: Final = 300
 
 
 @contextmanager
-def explain_failure(where: str = "", hint: str = "") -> Iterator[None]:
+def explain_failure(
+    where: str = "", hint: str = "", *, may_be_effect: bool = False
+) -> Iterator[None]:
     """Add a place and a hint to a failed assertion, unless it already has its own.
 
     Args:
         where: The node or the object that the assertions in the block are about.
         hint: What the operator should do if one of them fails.
+        may_be_effect: Whether another fault can make a plain `assert` in the block fail, as one
+            that looks for a missing pod. See `Finding`.
     """
     try:
         yield
@@ -49,7 +53,7 @@ def explain_failure(where: str = "", hint: str = "") -> Iterator[None]:
         place = sanitize(where, _MAX_TEXT_LENGTH)
         findings = [
             finding.copy_with(where=finding.where or place, hint=finding.hint or hint)
-            for finding in _convert_to_findings(error)
+            for finding in _convert_to_findings(error, may_be_effect=may_be_effect)
         ]
         since = getattr(str(error), "since", "")
         raise CheckFailedError(format_findings(findings, since=since)) from None
@@ -66,9 +70,9 @@ def soft_assertions() -> Iterator[Callable[..., AbstractContextManager[None]]]:
     inconclusive: list[str] = []
 
     @contextmanager
-    def softly(where: str = "", hint: str = "") -> Iterator[None]:
+    def softly(where: str = "", hint: str = "", *, may_be_effect: bool = False) -> Iterator[None]:
         try:
-            with explain_failure(where, hint):
+            with explain_failure(where, hint, may_be_effect=may_be_effect):
                 yield
         except CheckFailedError as error:
             failures.extend(_convert_to_findings(error))
@@ -105,13 +109,18 @@ def get_error_message(error: BaseException) -> str:
     return re.split(r"\n\s*assert ", f"\n{text}", maxsplit=1)[0].strip()
 
 
-def _convert_to_findings(error: AssertionError) -> list[Finding]:
+def _convert_to_findings(error: AssertionError, *, may_be_effect: bool = False) -> list[Finding]:
     """Return at least one finding for a failed assertion. One inside a library is raised again."""
     if not is_check_failure(error):
         raise error
     message = get_error_message(error) or str(error).partition("\n")[0]
     parts = getattr(message, "findings", ()) or (message or "an assertion is false",)
-    return [part if isinstance(part, Finding) else _parse_message(part) for part in parts]
+    return [
+        part
+        if isinstance(part, Finding)
+        else Finding(_parse_message(part), may_be_effect=may_be_effect)
+        for part in parts
+    ]
 
 
 def _parse_message(message: str) -> Finding:

@@ -285,7 +285,11 @@ def require_executed(result: Result) -> CommandResult:
             )
         detail = f"was not run; sudo reported {stderr_reason(result)}"
         raise _inconclusive_error(
-            result, "sudo refused to run a command", detail, Diagnose(f"on {host}: sudo -n -l")
+            result,
+            "sudo refused to run a command",
+            detail,
+            Diagnose(f"on {host}: sudo -n -l"),
+            may_be_effect=False,
         )
     if result.rc == 127 and _SUDO_NOT_INSTALLED.search(result.stderr_text):
         host = result.request.host
@@ -365,10 +369,16 @@ def _get_program_name(output: CommandResult) -> str:
 
 
 def _inconclusive_error(
-    output: CommandResult, observed: str, detail: str, hint: str
+    output: CommandResult, observed: str, detail: str, hint: str, *, may_be_effect: bool = True
 ) -> InconclusiveError:
     """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
     host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
     return InconclusiveError(
-        Finding(f"{host}: {observed}", where=host, details=[detail_line], hint=hint)
+        Finding(
+            f"{host}: {observed}",
+            where=host,
+            details=[detail_line],
+            hint=hint,
+            may_be_effect=may_be_effect,
+        )
     )

@@ -165,4 +165,5 @@ def build_command_error(
         *details,
         where=request.host,
         hint=hint or build_rerun_hint(request),
+        may_be_effect=True,
     )

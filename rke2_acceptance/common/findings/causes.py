@@ -15,6 +15,7 @@ class Cause(StrEnum):
     """
 
     UNREACHABLE = "unreachable"
+    GATEWAY_DOWN = "gateway-down"
     RKE2_ABSENT = "rke2-absent"
     RKE2_DOWN = "rke2-down"
     ETCD_DOWN = "etcd-down"
@@ -24,6 +25,8 @@ class Cause(StrEnum):
     QUERY_FAILS = "query-fails"
     """The node's API is down or refuses the suite."""
     UNREGISTERED = "unregistered"
+    RENAMED = "renamed"
+    """The node has registered under a name that the inventory does not list."""
     NOT_JOINED = "not-joined"
     """The server's API is down, and nothing shows that it has ever been in the cluster."""
     SUPERVISOR_DOWN = "supervisor-down"
@@ -36,6 +39,10 @@ class Cause(StrEnum):
     CILIUM_OPERATOR = "cilium-operator"
     HUBBLE_RELAY = "hubble-relay"
     COREDNS = "coredns"
+    CHECK_SCRIPT = "check-script"
+    """keepalived's check fails on a healthy server. A gate `shows` this and the faults below."""
+    TUNNEL_BLOCKED = "tunnel-blocked"
+    POD_DOWN = "pod-down"
     DUPLICATE_ADDRESS = "duplicate-address"
     EXPOSED_KEY = "exposed-key"
 

@@ -147,7 +147,9 @@ def _describe_missing_application(cluster: Cluster) -> str:
     files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
     name = cluster.names.get("argocd_application", "root")
     return PermanentFinding(
-        f"there is no Application {name}", hint=Fix(f"once G.5 passes: kubectl apply {files}")
+        f"there is no Application {name}",
+        hint=Fix(f"once G.5 passes: kubectl apply {files}"),
+        may_be_effect=True,
     )
 
 
@@ -258,6 +260,7 @@ def _check_status_is_recent(
                 expected=f"expected at most {limits.argocd_self_heal:g} s",
                 details=details,
                 hint=hint,
+                may_be_effect=True,
             )
         elif max_age < -limits.clock_skew:
             yield Finding(
@@ -314,18 +317,26 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
         if last_sync.retry_count:
             state += f" and has been retried {format_times(last_sync.retry_count)}"
         yield Finding(
-            state, expected="expected Succeeded", details=describe_sync(last_sync), hint=show
+            state,
+            expected="expected Succeeded",
+            details=describe_sync(last_sync),
+            hint=show,
+            may_be_effect=True,
         )
     elif application.sync_requested:
         yield Finding(
             f"{application}: the requested sync has not started",
             hint=controller_logs_command(cluster),
+            may_be_effect=True,
         )
     elif last_sync is None:
-        yield Finding(f"{application} was never synced", hint=hint)
+        yield Finding(f"{application} was never synced", hint=hint, may_be_effect=True)
     elif last_sync.failed:
         yield PermanentFinding(
-            f"{subject} is {last_sync.phase}", details=describe_sync(last_sync), hint=hint
+            f"{subject} is {last_sync.phase}",
+            details=describe_sync(last_sync),
+            hint=hint,
+            may_be_effect=True,
         )
     elif last_sync.phase != "Succeeded":
         yield Finding(f"{subject} is {excerpt(last_sync.phase)}", expected="expected Succeeded")

@@ -207,6 +207,7 @@ class ArgoCdCli(Observer):
                 f"kubectl -n {get_argocd_namespace(self.cluster)} logs deploy/argocd-server "
                 f"--tail=50"
             ),
+            may_be_effect=True,
         )
 
 

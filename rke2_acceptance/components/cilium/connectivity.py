@@ -33,6 +33,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_known,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, shorten
 from rke2_acceptance.components.cilium.connectivity_history import (
@@ -483,7 +484,13 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
             f"exited with status {report.rc} without a report",
             Diagnose("kubectl get pods -A"),
         )
-    return Finding(f"`{TEST_COMMAND}` {problem}", details=details, hint=hint)
+    return Finding(
+        f"`{TEST_COMMAND}` {problem}",
+        details=details,
+        hint=hint,
+        symptom_of=[Cause.HUBBLE_RELAY] if not report.tests else [],
+        may_be_effect=True,
+    )
 
 
 def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
@@ -496,7 +503,12 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
         details = [names or "the report does not name them"]
         details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
         hint = "the whole output is in the evidence; for more: cilium sysdump"
-        yield Finding(f"{failed} of {tests} connectivity tests failed", details=details, hint=hint)
+        yield Finding(
+            f"{failed} of {tests} connectivity tests failed",
+            details=details,
+            hint=hint,
+            may_be_effect=True,
+        )
     if not tests:
         message = "the connectivity test ran no test at all: something filters them"
         yield _build_finding(message, cause=_FILTER_CAUSE)

@@ -100,7 +100,12 @@ def _check_node_allocations(
     """Yield a finding for each missing or unexpected CiliumNode, and each invalid pod CIDR."""
     expected_names, pod_network = {node.name for node in cluster.nodes}, cluster.network.pods
     for name in sorted(expected_names - cilium_nodes.keys()):
-        yield Finding(f"{name} has no CiliumNode", where=name, hint=Diagnose(OPERATOR_LOGS))
+        yield Finding(
+            f"{name} has no CiliumNode",
+            where=name,
+            hint=Diagnose(OPERATOR_LOGS),
+            may_be_effect=True,
+        )
     for node in cilium_nodes.values():
         name = sanitize(node.name, _MAX_NAME_LENGTH)
         build_finding = partial(Finding, where=name, hint=Diagnose(OPERATOR_LOGS))
@@ -231,7 +236,9 @@ def check_pods_have_endpoints(network: PodNetwork, cluster: Cluster) -> Findings
     """
     if not _list_pod_network_pods(network):
         message = "no pod runs on the pod network, not even CoreDNS"
-        raise InconclusiveError(Finding(message, hint=Diagnose("kubectl get pods -A -o wide")))
+        raise InconclusiveError(
+            Finding(message, hint=Diagnose("kubectl get pods -A -o wide"), may_be_effect=True)
+        )
     findings = [
         finding
         for pod in _list_pod_network_pods(network)
@@ -318,6 +325,7 @@ def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) 
             where=where,
             details=details,
             hint=_RESTART_HINT,
+            may_be_effect=not (outside and pod_cidrs),
         )
         if details
         else None

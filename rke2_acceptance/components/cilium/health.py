@@ -59,7 +59,13 @@ def query_agent_health(
     if len(agent_pods) != 1:
         message = f"{node} has {len(agent_pods)} running Cilium agents"
         raise InconclusiveError(
-            Finding(message, where=node, expected="expected 1", hint=CILIUM_AGENT.hint)
+            Finding(
+                message,
+                where=node,
+                expected="expected 1",
+                hint=CILIUM_AGENT.hint,
+                may_be_effect=True,
+            )
         )
     agent, timeout = (
         ExecTarget(SYSTEM_NAMESPACE, agent_pods[0], "cilium-agent"),

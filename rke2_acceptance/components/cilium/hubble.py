@@ -34,6 +34,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, SHOW_CILIUM_CONFIG
 
@@ -94,7 +95,8 @@ def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:
             require_executed(replace(output, request=forward, rc=127))
         message = "`cilium hubble port-forward` cannot reach hubble-relay"
         hint = "kubectl -n kube-system get pods -l k8s-app=hubble-relay"
-        if "is forbidden" in output.stderr_text:
+        is_forbidden = "is forbidden" in output.stderr_text
+        if is_forbidden:
             message = "the API forbids the port-forward to hubble-relay"
             hint = "kubectl -n kube-system auth can-i create pods --subresource=portforward"
         finding = Finding(
@@ -103,6 +105,8 @@ def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:
             details=[stderr_reason(output)],
             hint=Diagnose(hint),
             cause=message,
+            symptom_of=[Cause.HUBBLE_RELAY],
+            may_be_effect=not is_forbidden,
         )
         raise InconclusiveError(finding)
     # Messages show only the `hubble` command. The whole script is in the evidence.
@@ -290,7 +294,13 @@ def parse_hubble_status(text: str) -> HubbleStatus:
 def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Findings:
     """Return a finding unless the relay is healthy and connected to every inventory node."""
     if not status.healthy:
-        return (Finding("hubble-relay reports that it is not healthy", hint=Diagnose(_RELAY_LOGS)),)
+        return (
+            Finding(
+                "hubble-relay reports that it is not healthy",
+                hint=Diagnose(_RELAY_LOGS),
+                may_be_effect=True,
+            ),
+        )
     if status.connected is None:
         message = "`hubble status` did not reach hubble-relay: the reply has no node count"
         raise InconclusiveError(
@@ -311,12 +321,15 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 where=where,
                 details=details,
                 hint=Diagnose(hint),
+                may_be_effect=True,
             ),
         )
     if status.connected < node_count:
         return (
             Finding(
-                f"{message} of {node_count} nodes and does not know the others", hint=Diagnose(hint)
+                f"{message} of {node_count} nodes and does not know the others",
+                hint=Diagnose(hint),
+                may_be_effect=True,
             ),
         )
     if status.connected > node_count:

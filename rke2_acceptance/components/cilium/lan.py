@@ -231,7 +231,13 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
         )
         # An agent that is down refuses connections, but it does not drop packets.
         causes = _AGENT_CAUSES if tcp_result is TcpResult.REFUSED else ()
-        yield Finding(message, where=target, hint=_TCP_FAILURE_HINTS[tcp_result], symptom_of=causes)
+        yield Finding(
+            message,
+            where=target,
+            hint=_TCP_FAILURE_HINTS[tcp_result],
+            symptom_of=causes,
+            may_be_effect=True,
+        )
 
 
 def check_tunnel_in_use(
@@ -277,7 +283,8 @@ def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Fi
             details=details,
             hint=f"check that UDP {port} is open in both directions",
             symptom_of=_AGENT_CAUSES,
-        )
+            may_be_effect=True,
+        ).copy_with(shows=Cause.TUNNEL_BLOCKED)
 
 
 def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterator[str]:
@@ -303,7 +310,7 @@ def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterat
     for source, target, probe in lan.iter_probes():
         build_finding = partial(Finding, where=source, hint="wait for its next probe")
         if probe is None:
-            yield build_finding(f"the agent does not know {target} yet")
+            yield build_finding(f"the agent does not know {target} yet", may_be_effect=True)
         elif not probe.address:
             message = f"the agent knows no endpoint of {target}: endpoint health checking is off"
             yield build_finding(
@@ -311,7 +318,8 @@ def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterat
             )
         elif probe.pending:
             yield build_finding(
-                f"the agent has not probed {target} with {' and '.join(probe.pending)} yet"
+                f"the agent has not probed {target} with {' and '.join(probe.pending)} yet",
+                may_be_effect=True,
             )
 
 

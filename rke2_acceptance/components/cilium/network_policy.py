@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.hubble import Hubble
@@ -171,8 +172,15 @@ def require_reachable_without_policy(attempt: WgetAttempt, server: str) -> None:
     if attempt.reachability != Reachability.REACHED:
         message = "the baseline failed: the probe cannot reach the server even without a policy"
         hint = "check DNS (D2.dns), the service's endpoints, and the pods of the CNI"
+        causes = [Cause.COREDNS] if attempt.reachability is Reachability.OTHER else []
         raise InconclusiveError(
-            Finding(message, details=[f"http://{server}: {attempt.message}"], hint=hint)
+            Finding(
+                message,
+                details=[f"http://{server}: {attempt.message}"],
+                hint=hint,
+                symptom_of=causes,
+                may_be_effect=True,
+            )
         )
 
 

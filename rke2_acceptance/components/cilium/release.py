@@ -303,7 +303,12 @@ def _check_helm_release(installation: CiliumInstallation, cluster: Cluster) -> I
             for release in releases or installation.releases[:_MAX_LISTED_RELEASES]
         ]
         count = f"{len(releases)} releases" if releases else "no release"
-        yield build_finding(f"Helm has {count} of Cilium", expected="expected 1", details=details)
+        yield build_finding(
+            f"Helm has {count} of Cilium",
+            expected="expected 1",
+            details=details,
+            may_be_effect=not releases,
+        )
     for release in releases:
         name = excerpt(str(release))
         if (release.namespace, release.name) != (SYSTEM_NAMESPACE, RELEASE_NAME):
@@ -331,6 +336,7 @@ def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterato
         yield Finding(
             f"ConfigMap {SYSTEM_NAMESPACE}/{CONFIG_MAP_NAME} does not exist",
             hint=_COMPARE_VALUES_HINT,
+            may_be_effect=True,
         )
     elif not isinstance(installation.config, Unknown):
         for key, expected in (

@@ -273,7 +273,7 @@ def check_cilium_status(
         *(
             finding
             if isinstance(finding, PermanentFinding)
-            else Finding(finding, symptom_of=[name])
+            else Finding(finding, symptom_of=[name], may_be_effect=True)
             for name, finding in check_cilium_deployments(status, cluster)
         ),
         *_check_agent_count(status, registered, cluster),
@@ -320,7 +320,7 @@ def check_no_reported_problems(status: CiliumStatusReport, cluster: Cluster) -> 
             # The causes have the names of the workloads. Each agent is a cause of its own.
             is_about_agent = component == AGENT_DAEMONSET and pod != component
             cause = Cause.CILIUM_AGENT.on(pod) if is_about_agent else component
-            yield Finding(finding, symptom_of=[cause])
+            yield Finding(finding, symptom_of=[cause], may_be_effect=True)
 
 
 def describe_problems(
@@ -402,7 +402,11 @@ def describe_uninstalled(cluster: Cluster) -> Finding:
     hint = f"on {cluster.admin_host}: {helm} list -A"
     if not cluster.has(Part.RUNBOOK_SITE):
         hint = "kubectl get daemonsets,helmcharts -A"
-    return Finding(f"`cilium status` finds no DaemonSet {AGENT_DAEMONSET}", hint=Diagnose(hint))
+    return Finding(
+        f"`cilium status` finds no DaemonSet {AGENT_DAEMONSET}",
+        hint=Diagnose(hint),
+        may_be_effect=True,
+    )
 
 
 def _check_agent_count(
@@ -433,4 +437,5 @@ def _check_agent_count(
             details=details[:_MAX_DETAIL_LINES],
             hint=format_cilium_status_hint(cluster),
             symptom_of=[] if details else [Cause.CILIUM_AGENT],
+            may_be_effect=True,
         )

@@ -237,7 +237,7 @@ def check_etcd_voters_where_applied(
     ]
     if (first := cluster.first_control_plane.name) not in required.union(unreachable):
         hint = Diagnose("find out why RKE2 was not installed there")
-        findings.append(Finding("RKE2 is not applied", where=first, hint=hint))
+        findings.append(Finding("RKE2 is not applied", where=first, hint=hint, may_be_effect=True))
     findings += _check_membership(membership, cluster, required, required.union(unreachable))
     return combine_findings(
         findings, (*unreachable.values(), *_list_inconclusive_reasons(membership, required))
@@ -333,6 +333,7 @@ def _check_member_list(
             f"etcd has {format_count(voters.total(), 'started voter')}, none of them on {missing}",
             missing,
             symptom_of=[Cause.RKE2_ABSENT.on(), Cause.NOT_JOINED.on()],
+            may_be_effect=True,
         )
     for name, count in sorted(voters.items()):
         if not cluster.node(name).runs_etcd:
@@ -369,7 +370,9 @@ def _list_inconclusive_reasons(
         for member in view.member_list.members:
             if not any(item.endpoint in member.client_urls for item in view.health):
                 yield build_etcd_finding(
-                    f"etcd's health check does not include {format_member(member)}", view.node
+                    f"etcd's health check does not include {format_member(member)}",
+                    view.node,
+                    may_be_effect=True,
                 )
 
 

@@ -129,4 +129,5 @@ def build_peer_finding(observed: str, reporter: str, owner: str, url: str, error
         details=[f"{excerpt(url)}: {excerpt(error)}"],
         reporter=reporter,
         symptom_of=(endpoint_cause(url), *list_alarm_causes(error)),
+        may_be_effect=not list_alarm_causes(error),
     )

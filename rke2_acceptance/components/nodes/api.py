@@ -202,7 +202,11 @@ def check_api_ready(readyz: Readyz, cluster: Cluster | None = None) -> Findings:
     return (
         ()
         if readyz.ready
-        else (Finding(f"{api} is not ready", details=details, hint=Diagnose(hint)),)
+        else (
+            Finding(
+                f"{api} is not ready", details=details, hint=Diagnose(hint), may_be_effect=True
+            ),
+        )
     )
 
 

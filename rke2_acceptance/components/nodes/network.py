@@ -107,7 +107,11 @@ def check_no_packet_loss(ping: PingResult, packet_count: int = 3) -> Findings:
         return (build_finding(f"{ping.origin} has no route to {ping.target}"),)
     if ping.received < ping.sent or ping.sent != packet_count:
         observed = f"{ping.target} answers {ping.received} of {ping.sent} pings"
-        return (build_finding(observed, expected=f"expected {packet_count} of {packet_count}"),)
+        return (
+            build_finding(
+                observed, expected=f"expected {packet_count} of {packet_count}", may_be_effect=True
+            ),
+        )
     if ping.rc != 0 or float(ping.loss) != 0 or ping.received > ping.sent:
         raise InconclusiveError(build_finding(f"the output of ping {ping.target} is inconsistent"))
     return ()

@@ -295,6 +295,8 @@ def check_no_unexpected_nodes(registered_names: frozenset[str], cluster: Cluster
         PermanentFinding(
             f"node `{sanitize(name, _MAX_TEXT_LENGTH)}` is registered but not in the inventory",
             hint=format_unlisted_node_hint(name),
+            where=sanitize(name, _MAX_TEXT_LENGTH),
+            may_be_effect=True,
         )
         for name in sorted(registered_names - {node.name for node in cluster.nodes})
     )
@@ -318,6 +320,7 @@ def build_unregistered_finding(node: Node) -> str:
         where=node.name,
         details=details,
         hint=format_unit_hint(node.name, get_rke2_unit_name(node)),
+        may_be_effect=True,
     )
 
 
@@ -328,7 +331,7 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         heartbeat.node,
         format_unit_hint(heartbeat.name, _RKE2_UNIT_GLOB),
     )
-    build_finding = partial(Finding, where=name, hint=kubelet_hint)
+    build_finding = partial(Finding, where=name, hint=kubelet_hint, may_be_effect=True)
     node_hint = Diagnose(f"kubectl describe node {name}")
     network_hint = _CILIUM_AGENT_HINT if heartbeat.runs_cilium else node_hint
     if node is None:
@@ -415,6 +418,7 @@ def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) ->
             where=name,
             details=details,
             hint=format_unit_hint(name, unit),
+            may_be_effect=True,
         )
         for name, unit in ((node.name, get_rke2_unit_name(node)) for node in nodes)
         if name not in registered_nodes.names

@@ -93,6 +93,7 @@ class AppliedServers:
                     "RKE2 is not applied on any server",
                     hint=Diagnose("find out why RKE2 was not installed"),
                     symptom_of=[Cause.RKE2_ABSENT],
+                    may_be_effect=True,
                 ),
             )
         findings = [

@@ -32,7 +32,11 @@ def check_unit_running(unit: Unit, host: str) -> Findings:
     """Return a finding unless the unit's states are exactly loaded, active and running."""
     if unit.load == "not-found":
         hint = Diagnose("find out why it was not installed, or who removed it")
-        return (PermanentFinding(f"{unit.name} is not installed", where=host, hint=hint),)
+        return (
+            PermanentFinding(
+                f"{unit.name} is not installed", where=host, hint=hint, may_be_effect=True
+            ),
+        )
     if (unit.load, unit.active, unit.sub) == ("loaded", "active", "running"):
         return ()
     result = f", result {unit.result}" if unit.result not in {None, "", "success"} else ""
@@ -43,6 +47,7 @@ def check_unit_running(unit: Unit, host: str) -> Findings:
             where=host,
             expected="expected running",
             hint=format_unit_hint(host, unit.name),
+            may_be_effect=True,
         ),
     )
 
@@ -76,7 +81,13 @@ def check_units_stay_up(
         observed = f"{unit.name} is crash-looping"
         details = [f"NRestarts rose from {before} to {unit.restarts}"]
         return (
-            Finding(observed, where=host, details=details, hint=format_unit_hint(host, unit.name)),
+            Finding(
+                observed,
+                where=host,
+                details=details,
+                hint=format_unit_hint(host, unit.name),
+                may_be_effect=True,
+            ),
         )
 
     counts = {host: unit.restarts for host, unit in initial_units.items() if isinstance(unit, Unit)}

@@ -127,7 +127,14 @@ def check_resolves_to_service_cidr(lookup: DnsLookup, cluster: Cluster) -> Findi
     if not lookup.answers:
         details.append(f"{excerpt(lookup.errors[0])}, rc {lookup.rc}")
         hint = "kubectl -n kube-system logs -l k8s-app=kube-dns --tail=200"
-        return (Finding(f"`nslookup {name}` gets no answer", details=details, hint=Diagnose(hint)),)
+        return (
+            Finding(
+                f"`nslookup {name}` gets no answer",
+                details=details,
+                hint=Diagnose(hint),
+                may_be_effect=True,
+            ),
+        )
     findings = []
     hint = "kubectl -n kube-system get cm rke2-coredns-rke2-coredns -o yaml"
     for record in lookup.answers:

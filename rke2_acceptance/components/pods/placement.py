@@ -63,7 +63,13 @@ def check_node_names_registered(nodes: Iterable[Node], registered_names: Iterabl
     registered = set(registered_names)
     messages = {node.name: f"{node.name} is not registered" for node in nodes}
     return tuple(
-        Finding(message, where=name, hint=Diagnose("kubectl get nodes"), cause=message)
+        Finding(
+            message,
+            where=name,
+            hint=Diagnose("kubectl get nodes"),
+            cause=message,
+            may_be_effect=True,
+        )
         for name, message in messages.items()
         if name not in registered
     )

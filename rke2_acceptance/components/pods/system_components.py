@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.messages.text import format_count, sanitize
 
 if TYPE_CHECKING:
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.queries.kube.pods import Pod
 
+_PULL_FAILURES = frozenset({"ErrImagePull", "ImagePullBackOff"})
 _MAX_TEXT_LENGTH: Final = 80
 
 SYSTEM_NAMESPACE: Final = "kube-system"
@@ -233,7 +235,7 @@ def select_pods(pod_list: PodList, component: Component) -> list[Pod]:
 def _build_no_pods_finding(component: Component) -> Finding:
     """Return the finding that a kube-system component has no pods."""
     observed = f"{component.name}: no pod in {SYSTEM_NAMESPACE} has the label {component.selector}"
-    return Finding(observed, hint=Diagnose(component.hint))
+    return Finding(observed, hint=Diagnose(component.hint), may_be_effect=True)
 
 
 def _check_one_ready_pod(
@@ -243,7 +245,11 @@ def _check_one_ready_pod(
     node_pods = [pod for pod in pods if pod.node == node]
     if not node_pods:
         yield Finding(
-            f"{component}: no pod on {node}", where=node, expected="expected one", hint=hint
+            f"{component}: no pod on {node}",
+            where=node,
+            expected="expected one",
+            hint=hint,
+            may_be_effect=True,
         )
     elif len(node_pods) > 1:
         observed = f"{component}: {len(node_pods)} pods on {node}"
@@ -270,7 +276,15 @@ def _build_not_ready_finding(component: str, pod: Pod) -> Finding:
         hint = f"{kubectl} logs {name}{' --previous' if runs_again else ''}"
     detail = f"pod `{name}` on {node or 'no node'} is {format_pod_state(pod)}"
     observed = f"{component} is not Ready{node and f' on {node}'}"
-    return Finding(observed, where=node, details=[detail], hint=Diagnose(hint))
+    lacks_image = any(container.reason in _PULL_FAILURES for container in pod.containers)
+    return Finding(
+        observed,
+        where=node,
+        details=[detail],
+        hint=Diagnose(hint),
+        symptom_of=[Cause.GATEWAY_DOWN] if lacks_image else [],
+        may_be_effect=True,
+    ).copy_with(shows=Cause.POD_DOWN.on(component))
 
 
 def _build_unknown_node_finding(component: str, pod: Pod) -> Finding:
@@ -282,4 +296,10 @@ def _build_unknown_node_finding(component: str, pod: Pod) -> Finding:
     )
     observed = f"{component}: a pod is bound to {location}"
     details = [f"pod `{sanitize(pod.name, _MAX_TEXT_LENGTH)}` is {format_pod_state(pod)}"]
-    return Finding(observed, details=details, hint=Diagnose("kubectl get nodes"))
+    return Finding(
+        observed,
+        details=details,
+        hint=Diagnose("kubectl get nodes"),
+        where=sanitize(pod.node, _MAX_TEXT_LENGTH),
+        may_be_effect=True,
+    )

@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_re
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.requests import CommandResult
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, stderr_reason
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.vip.keepalived import (
@@ -118,7 +119,7 @@ def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> I
     """Yield each way in which one node's keepalived setup deviates from the design."""
     config, vip = node_config.config, cluster.network.vip
     if config is None:
-        yield "there is no keepalived.conf"
+        yield Finding("there is no keepalived.conf", may_be_effect=True)
     elif not isinstance(node_config.config_errors, Unknown):
         yield from (
             f"`keepalived -t` reports {excerpt(error)}" for error in node_config.config_errors
@@ -138,7 +139,11 @@ def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> I
     yield from _check_vrrp_instance(vip_instances[0], cluster.node(node_config.node), cluster)
     yield from _check_tracked_script(vip_instances[0], config, cluster)
     if node_config.script is not None:
-        yield from _check_installed_script(node_config.script, node_config.readyz, cluster)
+        run = node_config.script.run
+        has_failed = isinstance(run, CommandResult) and run.rc != 0
+        shows = Cause.CHECK_SCRIPT.on(node_config.node) if has_failed else ""
+        for finding in _check_installed_script(node_config.script, node_config.readyz, cluster):
+            yield Finding(finding).copy_with(shows=shows)
 
 
 def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -> Iterator[str]:
@@ -228,7 +233,9 @@ def _list_inconclusive_reasons(
             )
     if not isinstance(node_config.readyz, Unknown) and not node_config.readyz.ready:
         observed = "the local API is not ready, so the check script cannot be tested"
-        yield Finding(observed, where=node, hint=format_unit_hint(node, "rke2-server"))
+        yield Finding(
+            observed, where=node, hint=format_unit_hint(node, "rke2-server"), may_be_effect=True
+        )
 
 
 def _check_values_match(*comparisons: tuple[str, object, object]) -> Iterator[str]:

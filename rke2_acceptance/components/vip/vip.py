@@ -168,6 +168,7 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
             expected="expected 1",
             hint=hint,
             symptom_of=[Cause.VIP_UNASSIGNED],
+            may_be_effect=True,
         )
         return combine_findings([] if unknown else [no_holder], unknown)
     (holder,), findings = status.holders, []
@@ -198,7 +199,9 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
                     Cause.KEEPALIVED_DOWN.on(best),
                     Cause.RKE2_DOWN.on(best),
                     Cause.SUPERVISOR_DOWN.on(best),
+                    Cause.CHECK_SCRIPT.on(best),
                 ],
+                may_be_effect=True,
             )
         )
     return combine_findings(

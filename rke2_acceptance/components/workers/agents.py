@@ -129,7 +129,7 @@ def check_node_untainted(
     taints = ", ".join(
         format_taint(taint) for taint in registered_node.taints if is_relevant(taint)
     )
-    hint = Diagnose(f"find out what set it: kubectl describe node {node.name}")
+    hint = Diagnose(f"kubectl describe node {node.name}")
     return (build_node_finding(node, f"has the taint {taints}", hint=hint),) if taints else ()
 
 

@@ -41,5 +41,6 @@ def unexpected_result_error(result: CommandResult, observed: str) -> Inconclusiv
             where=host,
             details=[exit_status],
             hint=Diagnose(f"on {host}: {result.request.command}"),
+            may_be_effect=True,
         )
     )

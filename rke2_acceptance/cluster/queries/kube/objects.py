@@ -169,9 +169,19 @@ def _describe_failure(result: Result) -> str:
         # These statuses concern the API server or the credentials, so all requests share the cause.
         causes = {401: observed, 403: FORBIDDEN_CAUSE, 429: observed, 503: UNAVAILABLE_CAUSE}
         cause = causes.get(result.status, "")
-        finding = Finding(observed, details=details, hint=format_kubectl_hint(result), cause=cause)
+        finding = Finding(
+            observed,
+            details=details,
+            hint=format_kubectl_hint(result),
+            cause=cause,
+            may_be_effect=result.status not in {401, 403},
+        )
         return finding.copy_with(fix=(_BUSY_API_FIX,)) if result.status == 429 else finding
-    return Finding(f"the API did not respond to {request_line}", hint=format_kubectl_hint(result))
+    return Finding(
+        f"the API did not respond to {request_line}",
+        hint=format_kubectl_hint(result),
+        may_be_effect=True,
+    )
 
 
 def _decode_body(response: HttpResponse) -> str:

@@ -141,7 +141,12 @@ def create_rke2_yaml_credential(
                 f"{to_printable_line(result.stderr_text)}"
             )
             raise TransportError(
-                observed, detail, where=host, hint=hint, cause=f"{host}: {observed}"
+                observed,
+                detail,
+                where=host,
+                hint=hint,
+                cause=f"{host}: {observed}",
+                may_be_effect="No such file" in result.stderr_text,
             )
         admin = kubeconfig.AdminCertificate.from_rke2_yaml(result.stdout, host, path)
         register_secret(admin.key)

@@ -200,11 +200,11 @@ def _check_trace(
     """Yield a problem unless one trace and the node's route both go through the gateway."""
     monitor, route = trace.monitor, host_routes.lookups.get(trace.monitor)
     if isinstance(route, NoRoute):
-        yield f"no route to {monitor}: {route.reason}"
+        yield Finding(f"no route to {monitor}: {route.reason}", may_be_effect=True)
     elif isinstance(trace.hops, Unknown):
         yield trace.hops
     elif not any(hop.addresses for hop in trace.hops):
-        yield f"no hop replies on the path to {monitor}"
+        yield Finding(f"no hop replies on the path to {monitor}", may_be_effect=True)
     elif isinstance(route, Unknown):
         yield route
     elif route is None or route.gateway is None:
@@ -225,7 +225,11 @@ def _check_gateway_then_monitor(hops: tuple[Hop, ...], gateway: str, monitor: st
     first, second, *later = replies
     if not first:
         yield Unknown(
-            make_finding(f"hop 1 to {monitor} does not reply", expected=f"must be {gateway}")
+            make_finding(
+                f"hop 1 to {monitor} does not reply",
+                expected=f"must be {gateway}",
+                may_be_effect=True,
+            )
         )
     elif first != (gateway,):
         yield make_finding(
@@ -237,4 +241,6 @@ def _check_gateway_then_monitor(hops: tuple[Hop, ...], gateway: str, monitor: st
             make_finding(f"hop 2 does not reply, but {monitor} replies at a later hop", hint=hint)
         )
     elif second != (monitor,):
-        yield make_finding(f"hop 2 is not the monitor {monitor}")
+        yield make_finding(
+            f"hop 2 is not the monitor {monitor}", may_be_effect=second in {(), (gateway,)}
+        )

@@ -143,13 +143,14 @@ def _check_no_packet_loss(
     details = [f"{ping.sent} sent, {ping.received} received, {ping.loss}% loss, rc {ping.rc}"]
     lost = ping.received < ping.sent or ping.sent != _PING_COUNT
     if ping.no_route:
-        yield f"no route to {monitor}: {ping.no_route}"
+        yield Finding(f"no route to {monitor}: {ping.no_route}", may_be_effect=True)
     elif lost and large and _LOCAL_SEND_ERROR.search(ping.output):
         yield Unknown(
             Finding(f"cannot send {description}", details=[excerpt(ping.output)], hint=hint)
         )
     elif lost:
-        if large and _FRAGMENTATION_NEEDED.search(ping.output):
+        is_too_long = large and _FRAGMENTATION_NEEDED.search(ping.output)
+        if is_too_long:
             mtu = _MTU.search(ping.output)
             mtu_text = f", whose MTU is {mtu['bytes']} bytes" if mtu else ""
             details.append(f"too long for the path{mtu_text}")
@@ -157,7 +158,12 @@ def _check_no_packet_loss(
                 "a node caches the path MTU for 10 minutes, or until `sudo ip route flush cache`"
             )
         message = f"{monitor} replied to {ping.received} of {ping.sent} {description}"
-        yield Finding(message, expected=f"must be {_PING_COUNT} of {_PING_COUNT}", details=details)
+        yield Finding(
+            message,
+            expected=f"must be {_PING_COUNT} of {_PING_COUNT}",
+            details=details,
+            may_be_effect=not is_too_long,
+        )
     elif ping.rc != 0 or float(ping.loss) != 0 or ping.received > ping.sent:
         yield Unknown(Finding("ping's output is inconsistent", details=details, hint=hint))
 
@@ -339,6 +345,7 @@ def check_no_rp_filter_drops(
                 where=where,
                 details=[f"to {where}"] if where else [],
                 hint=Diagnose("check F1.ping"),
+                may_be_effect=True,
             )
         )
     return combine_findings((), unknown)

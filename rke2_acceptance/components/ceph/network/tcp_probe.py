@@ -143,4 +143,4 @@ def _check_port_open(probe: PortProbe) -> Problems:
         )
         # Lost packets do not explain a refusal, so it has a card of its own.
         cause = "a monitor's port refuses connections" if probe.result is TcpResult.REFUSED else ""
-        yield Finding(message, expected="must be open", cause=cause)
+        yield Finding(message, expected="must be open", cause=cause, may_be_effect=not cause)

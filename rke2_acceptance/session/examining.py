@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import time
 from contextlib import suppress
@@ -14,14 +13,18 @@ import msgspec
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.health_checks import find_check
-from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Context, node_cause
 from rke2_acceptance.cluster.queries.findings import Level, mentions_all, split_into_findings
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
-from rke2_acceptance.records.applylog.explanations import EXPLANATIONS, Explanation, get_health_code
+from rke2_acceptance.records.applylog.explanations import (
+    EXPLANATIONS,
+    Explanation,
+    get_health_code,
+    serialize_explanations,
+)
 from rke2_acceptance.records.applylog.health.results import parse_findings
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
@@ -73,13 +76,6 @@ def _list_examined_warnings(attempt: GateAttempt) -> list[Finding]:
     ]
 
 
-def _record(attempt: GateAttempt, explanations: Sequence[Explanation]) -> None:
-    """Store the explanations in the attempt's facts, if there are any."""
-    if explanations:
-        rows = [msgspec.structs.replace(row, restarts=()) for row in explanations]
-        attempt.facts[EXPLANATIONS] = json.loads(msgspec.json.encode(rows))
-
-
 @dataclass
 class Examiner:
     """Examines the failed nodes and objects of one run. A run without failures imports no more."""
@@ -108,12 +104,23 @@ class Examiner:
                 explanations += self._examine_objects(findings, self.run.client)
         else:
             explanations = self._explain_gate_failure(attempt, error)
-        _record(attempt, explanations)
+        self._record(attempt, explanations)
 
     def explain_warnings(self, attempt: GateAttempt) -> None:
         """Add the explanations of the few warnings that are examined although a check passes."""
         if find_check(attempt.gate.id) and (warnings := _list_examined_warnings(attempt)):
-            _record(attempt, self._examine_objects(warnings, self.run.client))
+            self._record(attempt, self._examine_objects(warnings, self.run.client))
+
+    def _record(self, attempt: GateAttempt, explanations: Sequence[Explanation]) -> None:
+        """Store the explanations in the attempt's facts, if there are any."""
+        from rke2_acceptance.session.gate_advice import add_role
+
+        rows = []
+        for row in explanations:
+            fix = add_role(self.run, attempt, row.fix, [row.node, *row.hosts[:1]])
+            rows.append(msgspec.structs.replace(row, fix=fix))
+        if rows:
+            attempt.facts[EXPLANATIONS] = serialize_explanations(rows)
 
     def explain_wait(self) -> None:
         """Now and then, examine the node for which a gate is waiting, and print a new cause."""
@@ -146,7 +153,7 @@ class Examiner:
     def _explain_gate_failure(self, attempt: GateAttempt, error: Exception) -> list[Explanation]:
         """Explain the measured causes of a gate's findings, and then the findings that remain."""
         from rke2_acceptance.session.cause_matching import has_split_etcd
-        from rke2_acceptance.session.gate_causes import CauseFinder, refer_to_role
+        from rke2_acceptance.session.gate_causes import CauseFinder
 
         run = self.run
         findings = split_into_findings(error)
@@ -169,8 +176,6 @@ class Examiner:
         if has_split_etcd(findings):
             # No server may be started or changed until someone has chosen the cluster to keep.
             return [msgspec.structs.replace(row, fix=()) for row in explanations]
-        if run.cluster.has(Part.RUNBOOK_SITE) and attempt.gate.phase in run.graph.steps:
-            return [refer_to_role(row, run.cluster) for row in explanations]
         return explanations
 
     def _explain_gate(

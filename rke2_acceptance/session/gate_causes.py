@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cached_property
@@ -10,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.findings import (
     Fix,
@@ -37,7 +35,7 @@ from rke2_acceptance.session.records import serialize_finding
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
+    from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.findings import Finding
     from rke2_acceptance.cluster.queries.polling import Clock
     from rke2_acceptance.cluster.queries.requests import Client
@@ -52,13 +50,6 @@ _HOST_CAUSES: Final = frozenset(
 _POD_CAUSES: Final = frozenset(
     {Cause.CILIUM_AGENT, Cause.CILIUM_OPERATOR, Cause.HUBBLE_RELAY, Cause.COREDNS}
 )
-_SETTINGS_FILE: Final = re.compile(r"(?:/etc/rancher/rke2/|\bconfig\.yaml)[\w./*-]*(?<!\.)")
-_SETTINGS_CHANGE: Final = re.compile(
-    r"(?i)\b(?:set|correct|add|remove|change|copy|use|give|make)\b.*"
-    rf"(?:{_SETTINGS_FILE.pattern}|RKE2's configuration|the quoted line"
-    r"|`(?:[\w-]+-(?:arg|cidr|ip|name|san|address|label|taint)|cni|server|token)`)"
-)
-_SETTINGS_LOCATION: Final = re.compile(rf"(?<! is) (?:in|from|to) {_SETTINGS_FILE.pattern}")
 
 
 @dataclass
@@ -206,22 +197,3 @@ class CauseFinder:
             rows += self.examine_objects(pods)
         for root in roots:
             self._explanations[root.id] = [row for row in rows if root.id in row.findings]
-
-
-def refer_to_role(explanation: Explanation, cluster: Cluster) -> Explanation:
-    """Turn a repair that edits a node's settings into one that changes its Ansible role."""
-    node = next((node for node in cluster.nodes if node.name == explanation.node), None)
-    if node is None or not any(map(_SETTINGS_CHANGE.search, explanation.fix)):
-        return explanation
-    role = "rke2-server" if node.role is Role.CONTROL_PLANE else "rke2-agent"
-    advice = f"Correct the {role} role's variables and apply it again, to one node at a time"
-    if not any(_SETTINGS_CHANGE.match(step.partition(". ")[0]) for step in explanation.fix):
-        # The fault may be in the host or its data, which the role does not repair.
-        note = f"Change no setting of RKE2 by hand. If one is wrong: {advice}."
-        return msgspec.structs.replace(explanation, fix=(note, *explanation.fix))
-    # The role knows the file, and restarts RKE2 itself.
-    steps = list(explanation.fix)
-    for restart in explanation.restarts:
-        steps = [step.replace(restart, "").rstrip() for step in steps]
-    corrections = (_SETTINGS_LOCATION.sub("", step) for step in steps if step)
-    return msgspec.structs.replace(explanation, fix=(f"{advice}:", *corrections))

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Limits
-    from rke2_acceptance.common.findings.repairs import Effect, Precondition
+    from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
 
 T = TypeVar("T")
 
@@ -60,11 +60,15 @@ class Fix(str):  # noqa: SLOT000
             that declares no effect is withheld while a restore is open.
         requires: What must have been measured for it to be printed.
         otherwise: What to do instead if that could not be confirmed.
+        edits: How it changes RKE2's settings, if it does.
+        location: The words that name the settings file. They are left out if a role writes it.
     """
 
     effects: frozenset[Effect] = frozenset()
     requires: tuple[Precondition, ...] = ()
     otherwise: str = ""
+    edits: Edit | None = None
+    location: str = ""
 
     def __new__(
         cls,
@@ -72,12 +76,16 @@ class Fix(str):  # noqa: SLOT000
         *effects: Effect,
         requires: Iterable[Precondition] = (),
         otherwise: str = "",
+        edits: Edit | None = None,
+        location: str = "",
     ) -> Self:
         """Create a repair, or one step of a repair."""
         fix = super().__new__(cls, text)
         fix.effects = frozenset(effects)
         fix.requires = tuple(requires)
         fix.otherwise = otherwise
+        fix.edits = edits
+        fix.location = location
         return fix
 
 
@@ -88,9 +96,11 @@ def declare_steps(effect: Effect, *steps: str) -> tuple[Fix, ...]:
 
 def reword(hint: str, text: str) -> str:
     """Return the text with the hint's label and declarations, which string operations drop."""
-    if isinstance(hint, Fix):
-        return Fix(text, *hint.effects, requires=hint.requires, otherwise=hint.otherwise)
-    return Diagnose(text) if isinstance(hint, Diagnose) else text
+    if not isinstance(hint, Fix | Diagnose):
+        return text
+    reworded = type(hint)(text)
+    vars(reworded).update(vars(hint))
+    return reworded
 
 
 HINT_TYPES: Final[dict[str, type[str]]] = {"diagnose": Diagnose, "fix": Fix}

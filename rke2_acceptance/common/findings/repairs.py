@@ -23,6 +23,19 @@ class Effect(StrEnum):
     """It deletes, moves or replaces RKE2's data or programs on a host."""
 
 
+class Edit(StrEnum):
+    """How a repair changes RKE2's settings, which an Ansible role owns in a runbook cluster."""
+
+    SETTING = "setting"
+    """It corrects a setting of the node, which a restart applies."""
+    SERVER_SETTING = "server-setting"
+    """It corrects such a setting on the servers, whichever node has failed."""
+    FIXED_SETTING = "fixed-setting"
+    """It corrects a setting that a restart cannot apply once the cluster has started."""
+    IN_PART = "in-part"
+    """A setting is only one part of the repair, or one of its alternatives."""
+
+
 class Precondition(StrEnum):
     """What must have been measured before a disruptive repair is printed."""
 

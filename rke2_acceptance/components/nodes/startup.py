@@ -26,7 +26,7 @@ from rke2_acceptance.cluster.queries.secrets import (
     split_proxy,
     without_traceback,
 )
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH, register_registry_passwords
@@ -132,6 +132,12 @@ class StartupSettings:
         if origin == generated:
             return f"the cluster's configuration in Rancher, which overwrites {RANCHER_FILE}"
         return sanitize(origin, MAX_PATH_LENGTH)
+
+    def advise(self, key: str, action: str, ending: str = "") -> Fix:
+        """Return the repair of a setting, with its file between the action and the ending."""
+        location = f" in {self.locate(key)}"
+        text = f"{action}{location}{ending}"
+        return Fix(text, Effect.HARMLESS, edits=Edit.SETTING, location=location)
 
 
 class Startup(Observer):

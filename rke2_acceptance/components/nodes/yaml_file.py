@@ -16,7 +16,7 @@ import yaml
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.secrets import without_traceback
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 
@@ -95,6 +95,7 @@ def _build_syntax_error(file: PrivateFile, line: int) -> InvalidFileError:
             hint=Fix(
                 f"correct the indentation, the quoting or the encoding of {file.name}",
                 Effect.HARMLESS,
+                edits=Edit.SETTING,
             ),
         )
     )

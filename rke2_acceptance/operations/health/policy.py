@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Fix,
     Level,
     Urgency,
+    reword,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.kube.objects import UNAVAILABLE_CAUSE
@@ -169,8 +170,9 @@ def adapt_commands(finding: Finding, cluster: Cluster) -> Finding:
             prefix = f"on {server.name}: sudo env {variable} {paths.data_dir}/bin/"
 
     def adapt(steps: Sequence[str]) -> tuple[str, ...]:
-        steps = [prefix + step if step.startswith("kubectl ") else step for step in steps]
-        return tuple(remove_sudo(step) if step.startswith(as_root) else step for step in steps)
+        texts = [prefix + step if step.startswith("kubectl ") else step for step in steps]
+        texts = [remove_sudo(text) if text.startswith(as_root) else text for text in texts]
+        return tuple(map(reword, steps, texts))
 
     return finding.copy_with(diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))
 
@@ -184,7 +186,7 @@ def _adapt_to_kubeconfig(finding: Finding, kubectl: str) -> Finding:
 
     def adapt(steps: Iterable[str]) -> tuple[str, ...]:
         return tuple(
-            step if step.startswith("on ") else _KUBECTL.sub(lambda _: kubectl, step)
+            step if step.startswith("on ") else reword(step, _KUBECTL.sub(lambda _: kubectl, step))
             for step in steps
         )
 

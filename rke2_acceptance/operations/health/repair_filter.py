@@ -52,6 +52,10 @@ _STATEMENTS: Final = {
 }
 
 
+class Withheld(Fix):
+    """The notice that is printed in place of a step that is not safe."""
+
+
 @dataclass(frozen=True, slots=True)
 class Situation:
     """What was measured about the place of a repair.
@@ -83,7 +87,7 @@ def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[str, ...]
             printed.append(step)
         elif not replacement:
             replacement = objection
-            printed.extend(replacement)
+            printed.extend(Withheld(text, Effect.HARMLESS) for text in replacement)
     return tuple(printed)
 
 

@@ -12,7 +12,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix, Urgency
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import ConfigMap
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_pods
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.components.cilium.release import CONFIG_MAP_NAME, parse_cilium_config
@@ -90,7 +90,7 @@ def check_shared_addresses(nodes: Collection[RegisteredNode]) -> Iterator[Findin
                 urgency=Urgency.NODE_DOWN,
                 diagnose=("kubectl get nodes -o wide",),
                 fix=(
-                    Fix(correct, Effect.HARMLESS),
+                    Fix(correct, Effect.HARMLESS, edits=Edit.IN_PART),
                     Fix("Then restart RKE2 on one node at a time.", Effect.STOPS_NODE),
                 ),
                 cause=f"address {address}",
@@ -122,7 +122,10 @@ def check_service_proxy(ctx: Context) -> Iterator[Finding]:
             "Or set `kubeProxyReplacement: true`, `k8sServiceHost: localhost` and "
             "`k8sServicePort: 6443` in the HelmChartConfig rke2-cilium."
         )
-        fix = [Fix(enable, Effect.HARMLESS), Fix(restart, Effect.STOPS_NODE)]
+        fix = [
+            Fix(enable, Effect.HARMLESS, edits=Edit.SERVER_SETTING),
+            Fix(restart, Effect.STOPS_NODE),
+        ]
         if cni is Cni.CILIUM:
             fix.append(Fix(replace, Effect.CHANGES_ETCD, Effect.STOPS))
         yield Finding(

@@ -3,11 +3,12 @@
 import re
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
 
 EXPLANATIONS: Final = "explanations"
@@ -35,7 +36,6 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
         causes: The causes and ids that the findings about those objects have, the deepest first.
         is_about_tenant: Whether the failed object is outside the platform's namespaces.
         hosts: The nodes on which the failure occurs, and those at the other end of a connection.
-        restarts: The sentences of `fix` that only restart RKE2. They are not logged separately.
     """
 
     node: str
@@ -50,12 +50,28 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     causes: tuple[str, ...] = ()
     is_about_tenant: bool = False
     hosts: tuple[str, ...] = ()
-    restarts: tuple[str, ...] = ()
 
-    def __post_init__(self) -> None:
-        # msgspec does not encode a subclass of `str`, such as `Fix`.
-        msgspec.structs.force_setattr(self, "fix", tuple(map(str, self.fix)))
-        msgspec.structs.force_setattr(self, "diagnose", tuple(map(str, self.diagnose)))
+
+def serialize_explanations(explanations: Iterable[Explanation]) -> Any:
+    """Return the explanations as the log stores them, where steps are plain text."""
+    rows = [msgspec.structs.replace(row, fix=join_restart(row.fix)) for row in explanations]
+    return msgspec.json.decode(msgspec.json.encode(rows, enc_hook=str.__str__))
+
+
+def only_restarts(step: str) -> bool:
+    """Return whether a step does nothing but restart RKE2."""
+    return isinstance(step, Fix) and step.effects == {Effect.STOPS_NODE} and not step.requires
+
+
+def join_restart(steps: Iterable[str]) -> tuple[str, ...]:
+    """Put a restart on the line of the correction that it follows, if both are sentences."""
+    lines: list[str] = []
+    for step in steps:
+        if lines and only_restarts(step) and lines[-1].endswith(".") and step.endswith("."):
+            lines[-1] += f" {step}"
+        else:
+            lines.append(step)
+    return tuple(lines)
 
 
 def get_explanations(records: Iterable[GateRecord]) -> list[Explanation]:

@@ -25,12 +25,12 @@ from rke2_acceptance.common.findings.repairs import Effect, Precondition, descri
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
 from rke2_acceptance.operations.health import repair_filter
-from rke2_acceptance.operations.health.examination.advice import join_restart
 from rke2_acceptance.operations.health.repair_filter import (
     Situation,
     filter_findings,
     filter_repair,
 )
+from rke2_acceptance.records.applylog.explanations import join_restart
 from rke2_acceptance.session.gate_advice import filter_gate_advice
 from selftests.operations.health.harness import load_example
 
@@ -178,6 +178,7 @@ def test_an_undeclared_step_inherits_only_the_disruptive_effects_of_its_code():
 
 def test_a_restart_shares_the_line_of_its_correction():
     steps = ["Then restart a.", "Correct b.", "Then restart b.", "on c: true", "Then restart c."]
+    steps[::2] = [Fix(step, Effect.STOPS_NODE) for step in steps[::2]]
     assert join_restart(steps) == (steps[0], "Correct b. Then restart b.", *steps[3:])
 
 

@@ -3,13 +3,16 @@
 import json
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.kube.nodes import parse_node
 from rke2_acceptance.operations.health.state_rules import check_shared_addresses, check_version_skew
-from rke2_acceptance.records.applylog.explanations import EXPLANATIONS, Explanation
+from rke2_acceptance.records.applylog.explanations import (
+    EXPLANATIONS,
+    Explanation,
+    serialize_explanations,
+)
 from rke2_acceptance.records.report.explanations import explain_health_rows
 from rke2_acceptance.records.report.problems import group_by_cause
 
@@ -76,7 +79,7 @@ def test_the_effects_of_a_shared_address_are_on_its_card():
 
 
 def explain_card(findings, *explanations):
-    record = SimpleNamespace(facts={EXPLANATIONS: json.loads(msgspec.json.encode(explanations))})
+    record = SimpleNamespace(facts={EXPLANATIONS: serialize_explanations(explanations)})
     return explain_health_rows({}, findings, [record])
 
 

@@ -12,17 +12,15 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.operations.health.examination.advice import join_restart
 from rke2_acceptance.operations.health.examination.gate_causes import find_keepalived_error
 from rke2_acceptance.procedures.gates import GATES, get_gate, select_procedure
-from rke2_acceptance.records.applylog.explanations import Explanation
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import CardStatus, build_problem_cards
 from rke2_acceptance.records.report.layout import format_card, format_cards
 from rke2_acceptance.session.cause_matching import has_split_etcd
 from rke2_acceptance.session.examining import Examiner
-from rke2_acceptance.session.gate_causes import CauseFinder, refer_to_role
+from rke2_acceptance.session.gate_causes import CauseFinder
 from rke2_acceptance.session.records import serialize_findings
 from selftests.components.gate_runner import run_gate
 from selftests.operations.health.harness import reply
@@ -410,36 +408,6 @@ def test_gates_name_only_causes_and_gates_that_exist():
         for name in gate.symptom_of
     }
     assert names <= {*Cause, *(gate.id for gate in GATES)}
-
-
-@pytest.mark.parametrize(
-    ("steps", "remaining"),
-    [
-        (["Correct `cni`.", "Then restart rke2-server.service."], "Correct `cni`."),
-        (["Correct `cni`", "Then restart RKE2 on one node at a time."], "Correct `cni`"),
-        (["set `cni` in /etc/rancher/rke2/config.yaml", "Start the unit again."], "set `cni`"),
-        (["Remove `cni` from /etc/rancher/rke2/config.yaml.", "Then restart it."], "Remove `cni`."),
-    ],
-)
-def test_the_repair_of_a_role_has_no_restart_by_hand(shared_lab, steps, remaining):
-    explanation = Explanation("rke-cp03", fix=join_restart(steps), restarts=(steps[1],))
-    assert refer_to_role(explanation, shared_lab.cluster).fix[1:] == (remaining,)
-
-
-def test_a_repair_of_the_host_keeps_its_restart(shared_lab):
-    step = "Turn swap off, or remove fail-swap-on from `kubelet-arg`. Then restart RKE2."
-    note, kept = refer_to_role(Explanation("rke-cp03", fix=(step,)), shared_lab.cluster).fix
-    assert note.startswith("Change no setting of RKE2 by hand")
-    assert kept == step
-
-
-def test_a_setting_is_corrected_in_the_role_and_not_on_the_host(shared_lab):
-    edit = Explanation("rke-cp03", fix=("set `cni` to `none` in /etc/rancher/rke2/config.yaml",))
-    first, step = refer_to_role(edit, shared_lab.cluster).fix
-    assert first.startswith("Correct the rke2-server role's variables and apply it again")
-    assert step == "set `cni` to `none`"
-    start = Explanation("rke-cp03", fix=("Run `sudo systemctl start rke2-server`.",))
-    assert refer_to_role(start, shared_lab.cluster) == start
 
 
 def test_hosts_share_a_card_only_if_their_logins_fail_in_the_same_way():

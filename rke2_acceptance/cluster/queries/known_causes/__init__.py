@@ -20,7 +20,7 @@ import msgspec
 import yaml
 
 from rke2_acceptance.cluster.queries.findings import Fix
-from rke2_acceptance.common.findings.repairs import Effect, Precondition
+from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
 from rke2_acceptance.common.messages.text import elide_middle
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 
@@ -110,6 +110,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             `{unit}` stands for RKE2's unit, and `{settings}` for the place of the program's flags.
         source: The public report, manual or source file in which it is described.
         effects: What `repair` does. Without any, it is withheld while a restore is open.
+        edits: How `repair` changes RKE2's settings, if it does.
         removal: A branch of `repair` that deletes or disables something. It is left out if that
             thing is measured to be in use.
         restart: The restart of RKE2 that follows `repair`. It can be withheld by itself.
@@ -140,6 +141,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     repair: str
     source: str
     effects: frozenset[Effect] = frozenset()
+    edits: Edit | None = None
     removal: str = ""
     restart: str = ""
     match: Patterns = Patterns([])
@@ -171,7 +173,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return all steps of the repair with their declarations, before any is withheld."""
         names = {"unit": unit, "settings": settings}
         repair = f"{self.repair} {self.removal}".rstrip()
-        steps = [Fix(repair.format_map(names), *self.effects)]
+        steps = [Fix(repair.format_map(names), *self.effects, edits=self.edits)]
         if self.restart:
             steps.append(Fix(self.restart.format_map(names), Effect.STOPS_NODE))
         if rest := self.disruptive:

@@ -8,6 +8,7 @@ etcd-address-changed:
   meaning: etcd has no member with the name and address that this server has now
   repair: If the quoted list has this server under an earlier address, give the host that address, and set it as `node-ip`.
   effects: [harmless]
+  edits: in-part
   restart: Then restart {unit}.
   source: kingsd041/kingsd041.github.io:_posts/k3s/2022-04-11-k3s-change-ip.md
 etcd-duplicate-name:
@@ -16,6 +17,7 @@ etcd-duplicate-name:
   meaning: etcd still has a member with this server's name or address
   repair: If that member is another live machine, give this one a unique `node-name`, or its own `node-ip` if both use the same address, and do nothing else.
   effects: [harmless]
+  edits: in-part
   source: k3s-io/k3s#4803
   disruptive:
     steps: &rejoin-steps 'The other members have quorum and this one is down, so it can join again: take a snapshot on another server, run rke2-killall.sh on this one, check that nothing listens on port 2380, and delete its Node. If `etcdctl member list` still has its member, remove that member by its ID. Move its server/db aside, make sure that `server` and `token` lead to the others, and start RKE2.'
@@ -28,6 +30,7 @@ etcd-member-removed:
   meaning: this server's etcd member was removed from the cluster, and its data is out of date
   repair: Find out whether the server was meant to be removed.
   effects: [harmless]
+  edits: in-part
   source: etcd-io/etcd:server/etcdserver/server.go
   disruptive: &rejoin
     steps: *rejoin-steps
@@ -84,6 +87,7 @@ etcd-data-lost:
   meaning: this etcd member has lost data that its peers know it had, as after the rollback of a disk
   repair: Check that the right disk is mounted at the data directory.
   effects: [harmless]
+  edits: in-part
   source: etcd-io/raft:log.go
   disruptive: *rejoin
   if_member_runs: etcd-member-runs
@@ -121,6 +125,7 @@ etcd-listen-urls:
   meaning: RKE2's temporary etcd, which has no certificates, is set to listen on an https:// URL
   repair: Remove the listen and advertise URLs from `etcd-arg`, and set `node-ip` to the member's present address.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: k3s-io/k3s#11012
 etcd-quota:
@@ -129,6 +134,7 @@ etcd-quota:
   meaning: etcd's database has reached its quota, and refuses writes
   repair: Take a snapshot. Then compact etcd and defragment one member at a time, or raise quota-backend-bytes in `etcd-arg`. Disarm the alarm, and take another snapshot, because the first one contains the alarm.
   effects: [changes-etcd]
+  edits: in-part
   source: etcd-io/etcd:api/v3rpc/rpctypes/error.go
 etcd-damaged:
   match:
@@ -140,6 +146,7 @@ etcd-damaged:
   meaning: the etcd database on this server is damaged
   repair: &check-disk Check the disk for errors.
   effects: [harmless]
+  edits: in-part
   source: etcd-io/etcd:server/etcdserver/bootstrap.go
   disruptive: *rejoin
   if_member_runs: etcd-copy-unreadable
@@ -150,6 +157,7 @@ etcd-panic-on-opening:
   meaning: etcd crashes while it reads its database, which is probably damaged
   repair: *check-disk
   effects: [harmless]
+  edits: in-part
   source: rancher/rke2#5094
   disruptive: *rejoin
   if_member_runs: etcd-copy-unreadable

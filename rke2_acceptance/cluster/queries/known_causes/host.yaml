@@ -52,6 +52,7 @@ reservation-too-large:
   meaning: the kubelet is to reserve more than the host has
   repair: Lower kube-reserved, system-reserved or the eviction thresholds in `kubelet-arg`.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: kubernetes/kubernetes:pkg/kubelet/cm/node_container_manager_linux.go
 port-in-use:
@@ -60,6 +61,7 @@ port-in-use:
   diagnose: sudo ss -ltnp
   repair: Find out whether the program that holds the port is needed, and then stop it or give it another port. If it is RKE2's own etcd, leave it running and remove the `etcd-arg` that names the port.
   effects: [stops]
+  edits: in-part
   source: SUSE KB 000021884
 
 both-units:
@@ -102,6 +104,7 @@ cgroup-driver:
   meaning: containerd uses the cgroup driver systemd, and the kubelet uses cgroupfs
   repair: Remove cgroup-driver from `kubelet-arg` and SystemdCgroup from any custom template of containerd, so that RKE2 chooses the same driver for both.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: opencontainers/runc:libcontainer/specconv/spec_linux.go
 cpu-level:
@@ -116,6 +119,7 @@ swap:
   meaning: swap is on, and the kubelet is set to refuse that
   repair: Turn swap off, also in /etc/fstab, or remove fail-swap-on from `kubelet-arg`.
   effects: [harmless]
+  edits: in-part
   source: kubernetes/kubernetes:pkg/kubelet/cm/container_manager_linux.go
 kernel-parameters:
   match: ['invalid kernel (parameter value|flag:)']
@@ -179,6 +183,7 @@ no-default-route:
   diagnose: ip route
   repair: Add a default route. If the node has run before, first set `node-ip` to its old address, which an etcd member has to keep. Without a gateway, a route through a dummy interface is then enough.
   effects: [harmless]
+  edits: in-part
   source: rancher/rke2-docs:docs/install/airgap.md
 address-not-on-host:
   match: ['bind: cannot assign requested address', 'node ip: \S+ not found in the host', 'failed to find interface with specified node ip']
@@ -186,6 +191,7 @@ address-not-on-host:
   diagnose: ip addr
   repair: Give the host its address back, or correct `node-ip` and `bind-address`. An etcd member has to keep its address.
   effects: [harmless]
+  edits: in-part
   source: kubernetes/kubernetes:pkg/kubelet/kubelet_node_status.go
 localhost-unknown:
   match: ['lookup localhost( on \S+)?: ']
@@ -202,6 +208,7 @@ resolv-conf:
   meaning: the resolver file that the kubelet gives to pods is missing
   repair: Restore the file, or name an existing one in `resolv-conf`.
   effects: [harmless]
+  edits: in-part
   restart: Then restart {unit} if you have changed that setting.
   source: kubernetes/kubernetes:pkg/kubelet/network/dns/dns.go
 clock-behind:

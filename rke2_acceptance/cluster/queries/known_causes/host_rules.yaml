@@ -50,26 +50,31 @@ address-not-chosen:
   meaning: without `node-ip`, RKE2 uses the address of the default route, which may be in the wrong network
   repair: Set `node-ip` to the address at which the other nodes should reach this one.
   effects: [harmless]
+  edits: setting
   source: k3s-io/k3s:pkg/util/net.go
 cluster-dns:
   meaning: the address of the cluster's DNS is outside the Service range, so Kubernetes refuses its Service
   repair: On every server, remove `cluster-dns` or set it to an address in `service-cidr`.
   effects: [harmless]
+  edits: server-setting
   source: kubernetes/kubernetes:pkg/registry/core/service/ipallocator/interfaces.go
 ranges-overlap:
   meaning: the pod or Service range overlaps addresses that are in use, which pods then cannot reach
   repair: Before the cluster's first start, set `cluster-cidr` and `service-cidr` to unused ranges on every server. They cannot be changed afterwards.
   effects: [harmless]
+  edits: fixed-setting
   source: k3s-io/k3s:contrib/util/check-config.sh
 ipv6-range:
   meaning: the IPv6 Service range is larger than the API server accepts
   repair: Use a /108 or a smaller IPv6 range, such as a /112, in `service-cidr` on every server.
   effects: [harmless]
+  edits: server-setting
   source: rancher/rke2#4057
 kube-proxy-not-replaced:
   meaning: kube-proxy is disabled, and the network plugin is not told to replace it
   repair: Remove `disable-kube-proxy`, or put a HelmChartConfig into server/manifests that makes the plugin replace kube-proxy and gives it the API server's address.
   effects: [harmless]
+  edits: in-part
   source: rancher/rke2-docs:docs/networking/basic_network_options.md
 fixed-template:
   meaning: containerd's custom template replaces all of the configuration that RKE2 would give it

@@ -8,12 +8,14 @@ token-of-datastore:
   meaning: the server's token is not the one that encrypts the cluster's bootstrap data
   repair: Set `token` to the cluster's current one in every configuration file, and keep earlier tokens for older snapshots. Do not delete the database.
   effects: [harmless]
+  edits: setting
   source: rancher/rke2#6250
 token-of-other-ca:
   match: ['token ca hash does not match']
   meaning: the token belongs to another cluster or CA than the server that the node contacts
   repair: Check that `server` leads only to this cluster, and copy `token` from a running server (server/token for a server, server/agent-token for an agent).
   effects: [harmless]
+  edits: in-part
   restart: Then restart {unit}.
   source: k3s-io/k3s:pkg/clientaccess/token.go
 token-malformed:
@@ -22,6 +24,7 @@ token-malformed:
   meaning: the join token is missing or incomplete
   repair: Copy `token` from a running server (server/token for a server, server/agent-token for an agent).
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: k3s-io/k3s:pkg/clientaccess/token.go
 server-is-api-port:
@@ -29,6 +32,7 @@ server-is-api-port:
   meaning: '`server` leads to something that demands a login, usually the Kubernetes API (6443) instead of the supervisor (9345)'
   repair: Use port 9345 in `server` and behind the load balancer.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: rancher/rke2#165
 server-speaks-http:
@@ -37,12 +41,14 @@ server-speaks-http:
   meaning: '`server` leads to something that handles HTTP itself instead of passing TLS on to a supervisor'
   repair: Let the load balancer pass port 9345 through as plain TCP, and check the port in `server`.
   effects: [harmless]
+  edits: in-part
   source: rancher/rke2#3033
 token-of-agent:
   match: ['/v1-(rke2|k3s)/(server-)?bootstrap: 403 forbidden', 'failed to bootstrap cluster data: forbidden']
   meaning: the cluster does not let this node join as a server, usually because its token is only good for agents
   repair: Set `token` to the content of server/token on a running server. The agent token and tokens from `rke2 token create` cannot join a server. If the token is right, check that no proxy answers for `server`.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: rancher/rke2-docs:docs/security/token.md
 token-rejected:
@@ -50,6 +56,7 @@ token-rejected:
   meaning: the server rejects the node's token or client certificate
   repair: Copy `token` from a running server (server/token for a server, server/agent-token for an agent).
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: k3s-io/k3s:pkg/clientaccess/token.go
 server-url:
@@ -57,6 +64,7 @@ server-url:
   meaning: '`server` is missing or is not an https:// URL'
   repair: Set `server` to the https:// URL of a running server with port 9345.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: k3s-io/k3s:pkg/clientaccess/token.go
 node-password:
@@ -65,6 +73,7 @@ node-password:
   repair: If another live machine has this name, set a unique `node-name`. Otherwise restore /etc/rancher/node/password.
   removal: If that file is lost, delete the node's Secret NAME.node-password.rke2 in kube-system. If there is no such Secret, the servers cannot create it, and their journals say why.
   effects: [changes-etcd]
+  edits: in-part
   source: k3s-io/k3s#6054
   if_password_is_not_stored: node-password-not-stored
 # No line shows this one. It replaces the cause above if the Secret is measured to be missing.
@@ -92,6 +101,7 @@ certificate-name:
   meaning: the server's certificate lacks the name or address by which this node contacts it
   repair: Add it to `tls-san` on the servers.
   effects: [harmless]
+  edits: server-setting
   restart: Then restart them one at a time.
   source: k3s-io/k3s:pkg/clientaccess/token.go
 certificate-authority:
@@ -161,6 +171,7 @@ newer-than-datastore:
   meaning: the quoted files differ from the cluster's copies, and are newer
   repair: Keep a copy of them. If passwd is among them and no `token` is set, set it to the content of server/token. If encryption-config.json is among them, first make sure that no Secret depends on a key that only this file has.
   effects: [harmless]
+  edits: in-part
   source: rancher/rke2#4034
   disruptive:
     steps: Move them out of the data directory, and restart {unit}, which writes the cluster's copies.
@@ -171,4 +182,5 @@ reset-setting-left:
   meaning: RKE2 is still started with `cluster-reset`
   repair: Remove `cluster-reset` and its restore path from the configuration and the unit. The reset has made this server a cluster of its own. Before you start {unit}, decide whose data to keep. To keep this server's, the other etcd servers must be down and then join it without their old server/db, or there will be two clusters. Do not delete the file reset-flag.
   effects: [starts]
+  edits: in-part
   source: k3s-io/k3s:pkg/cluster/managed.go

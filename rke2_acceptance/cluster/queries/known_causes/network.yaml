@@ -69,12 +69,14 @@ flannel-pod-range:
   meaning: the Node has no pod range, or one outside flannel's network
   repair: Give `cluster-cidr` on all servers, and the CNI's values, the range with which the cluster was created. If the Node has no range, check that kube-controller-manager runs and has ranges left.
   effects: [changes-etcd]
+  edits: in-part
   source: flannel-io/flannel:pkg/subnet/kube/kube.go
 pod-range-changed:
   match: ['is out the range of cluster cidr']
   meaning: a Node has a pod range outside `cluster-cidr`, usually because that setting was changed after the cluster was created
   repair: Give `cluster-cidr` on all servers the range with which the cluster was created, because a Node's range cannot be changed.
   effects: [harmless]
+  edits: server-setting
   restart: Then restart RKE2 on the servers, one at a time.
   source: kubernetes/kubernetes:pkg/controller/nodeipam/ipam/cidrset/cidr_set.go
 vxlan-port-taken:
@@ -112,6 +114,7 @@ conntrack-read-only:
   meaning: kube-proxy may not change the size of the connection table, as on a node that is itself a container
   repair: Add `conntrack-max-per-core=0` to `kube-proxy-arg` on that node. Set net.netfilter.nf_conntrack_max on the container's host instead.
   effects: [harmless]
+  edits: setting
   restart: Then restart RKE2 on that node.
   source: canonical/microk8s#2777
 kernel-module:
@@ -151,6 +154,7 @@ dns-loop:
   meaning: CoreDNS forwards queries to itself, usually because the node's resolver is a local one
   repair: Name a file with reachable upstream servers in RKE2's `resolv-conf`, or give `forward` their addresses in the HelmChartConfig rke2-coredns. Only new pods get a changed file.
   effects: [changes-etcd]
+  edits: in-part
   restart: Then restart RKE2 if you have changed `resolv-conf`.
   source: coredns/coredns:plugin/loop/README.md
 dns-without-upstream:
@@ -158,6 +162,7 @@ dns-without-upstream:
   meaning: the node's resolver file names no server to which CoreDNS can forward
   repair: Name a file with reachable upstream servers in RKE2's `resolv-conf`, or give `forward` their addresses in the HelmChartConfig rke2-coredns. Only new pods get a changed file.
   effects: [changes-etcd]
+  edits: in-part
   restart: Then restart RKE2 if you have changed `resolv-conf`.
   source: coredns/coredns:plugin/pkg/parse/host.go
 dns-upstream-unreachable:
@@ -165,6 +170,7 @@ dns-upstream-unreachable:
   meaning: CoreDNS gets no answer from the quoted upstream server
   repair: If that is the right server, let pods reach it on port 53, and check firewalld. Otherwise correct the node's resolver or RKE2's `resolv-conf`. Only new pods get a changed file.
   effects: [harmless]
+  edits: in-part
   source: coredns/coredns:plugin/errors/errors.go
   is_symptom: true
 

@@ -65,6 +65,7 @@ cri-plugin:
   meaning: containerd runs without its CRI plugin, which has failed for the quoted reason
   repair: Check `snapshotter`, registries.yaml and containerd's template against that reason.
   effects: [harmless]
+  edits: in-part
   restart: Then restart {unit}.
   source: containerd/containerd:plugins/cri/cri.go
   ended_by: *containerd-works
@@ -103,6 +104,7 @@ container-flag:
   meaning: the container is given a flag or a feature gate that this version does not accept
   repair: Correct it in the chart's values. For a static pod, correct RKE2's setting for its arguments, such as `kube-proxy-arg`.
   effects: [changes-etcd]
+  edits: in-part
   restart: Then restart RKE2 on that node if you have changed one of its settings.
   source: rancher/rke2-docs:docs/reference/server_config.md
   when: fatal

@@ -15,6 +15,7 @@ admission-settings:
   meaning: the API server refuses an admission plugin or its configuration
   repair: Correct `kube-apiserver-arg` or the admission configuration for this version.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: kubernetes/apiserver:pkg/server/options/admission.go
 encryption-settings:
@@ -29,6 +30,7 @@ feature-gate:
   meaning: '{program} is given a feature gate that this version does not accept'
   repair: Remove the quoted feature gate from {settings}.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: rancher/rke2#5107
 cloud-provider-removed:
@@ -36,6 +38,7 @@ cloud-provider-removed:
   meaning: '{program} is set to use a built-in cloud provider that this version of Kubernetes does not have'
   repair: 'Set `cloud-provider-name: external`, and remove cloud-provider from the components'' arguments. Install the cloud''s own controller manager and CSI driver, without which new nodes stay tainted.'
   effects: [changes-etcd]
+  edits: in-part
   restart: Then restart {unit}.
   source: kubernetes/cloud-provider:plugins.go
   when: fatal
@@ -44,6 +47,7 @@ node-name:
   meaning: the node's name is not valid in Kubernetes, which allows only lower-case letters, digits, hyphens and dots
   repair: Set `node-name` to a valid name, or correct the host name.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: rancher/rke2#7978
 service-range:
@@ -51,6 +55,7 @@ service-range:
   meaning: the API server refuses the range of Service addresses that RKE2 takes from `service-cidr`
   repair: Correct `service-cidr` on every server. If the range is too large, use a prefix of at least /12 for IPv4 and /108 for IPv6, such as /112. Its first IP family must be that of `node-ip`. A cluster that has run before has to keep the range that it had.
   effects: [harmless]
+  edits: server-setting
   restart: Then restart {unit}.
   source: rancher/rke2#8793
   when: fatal
@@ -59,6 +64,7 @@ node-label:
   meaning: '`node-label` has a label that a kubelet may not give itself'
   repair: Remove it from `node-label`, and set the label through the API.
   effects: [changes-etcd]
+  edits: setting
   restart: Then restart {unit}.
   source: kubernetes/kubernetes:cmd/kubelet/app/options/options.go
 flag:
@@ -66,6 +72,7 @@ flag:
   meaning: '{program} refuses one of its flags'
   repair: Remove or correct the quoted flag in {settings}.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: kubernetes/kubernetes:cmd/kubelet/app/server.go
   when: fatal
@@ -74,6 +81,7 @@ kubelet-configuration:
   meaning: the kubelet's configuration is missing or invalid
   repair: Correct `kubelet-arg`, the file that it names or the kubelet's drop-ins.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: kubernetes/kubernetes:cmd/kubelet/app/server.go
 kubelet-checkpoint:
@@ -91,6 +99,7 @@ profile:
   meaning: this version does not accept the `profile`, or another setting contradicts it
   repair: 'Use `profile: cis`, and do not turn off `protect-kernel-defaults`.'
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: rancher/rke2:pkg/cli/cmds/profile_linux.go
 standalone-ingress-nginx:
@@ -98,6 +107,7 @@ standalone-ingress-nginx:
   meaning: from v1.37 on, RKE2 does not start if ingress-nginx is the only value of `ingress-controller`
   repair: To keep ingress-nginx while you migrate, list both ingress-nginx and traefik in `ingress-controller` on every server, and first give Traefik other ports, as RKE2's guide to the migration describes. Listing only traefik uninstalls ingress-nginx. If you use neither, set it to none.
   effects: [changes-etcd]
+  edits: in-part
   restart: Then restart {unit}.
   source: rancher/rke2#11156
 address-settings:
@@ -105,6 +115,7 @@ address-settings:
   meaning: the node's addresses and the cluster's ranges are invalid or do not fit together
   repair: Give `node-ip`, `cluster-cidr` and `service-cidr` valid values with the same IP families in the same order. An existing cluster has to keep its ranges.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: k3s-io/k3s:pkg/cli/server/server.go
 conflicting-settings:
@@ -112,6 +123,7 @@ conflicting-settings:
   meaning: two of RKE2's settings contradict each other, or one requires another
   repair: Correct the quoted settings.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: k3s-io/k3s:pkg/cli/server/server.go
 flag-value:
@@ -120,6 +132,7 @@ flag-value:
   meaning: '{program} refuses the value of a flag, or a combination of flags'
   repair: Correct the quoted value in {settings}.
   effects: [harmless]
+  edits: setting
   restart: Then restart {unit}.
   source: kubernetes/kubernetes:cmd/kube-apiserver/app/options/validation.go
   when: fatal
@@ -128,6 +141,7 @@ yaml:
   meaning: a file that {program} reads is not valid YAML
   repair: Correct the quoted line. If no file is named, it is in config.yaml, a drop-in or registries.yaml.
   effects: [harmless]
+  edits: setting
   source: rancher/rke2#4744
   when: fatal
 datastore:
@@ -135,6 +149,7 @@ datastore:
   meaning: RKE2 cannot open its external or SQLite datastore
   repair: Check the database, and the address, credentials and certificates in the `datastore-` settings.
   effects: [harmless]
+  edits: in-part
   source: rancher/rke2-docs:docs/datastore/external.md
   is_wrapper: true
 access-denied:
@@ -143,6 +158,7 @@ access-denied:
   diagnose: sudo ausearch -m avc -ts recent
   repair: 'If the audit log shows a denial, install container-selinux and rke2-selinux, set `selinux: true`, and run `restorecon` on the quoted path. Otherwise correct its owner and mode; root may be denied on NFS.'
   effects: [harmless]
+  edits: in-part
   restart: Then restart {unit}.
   source: rancher/rke2-docs:docs/security/selinux.md
   when: fatal
@@ -151,6 +167,7 @@ file-is-directory:
   meaning: there is a directory where {program} expects a file
   repair: If a setting names the quoted directory, make it name the file. If the directory is empty and a file belongs there, `rmdir` it. Leave a directory that has content where it is.
   effects: [deletes]
+  edits: in-part
   restart: Then restart {unit}.
   source: golang/go:src/syscall/zerrors_linux_amd64.go
 file-missing:
@@ -158,5 +175,6 @@ file-missing:
   meaning: a file that {program} needs is missing
   repair: Check that its disk is mounted. Then restore the quoted file, or correct the setting that names it.
   effects: [harmless]
+  edits: in-part
   source: golang/go:src/syscall/zerrors_linux_amd64.go
   when: fatal

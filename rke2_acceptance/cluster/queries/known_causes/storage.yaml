@@ -67,6 +67,7 @@ snapshot-list-too-large:
   meaning: the list of snapshots no longer fits into its ConfigMap
   repair: Upgrade to at least v1.25.15, v1.26.10, v1.27.7 or v1.28.3. Until then, copy the snapshots elsewhere and lower `etcd-snapshot-retention`. Then save the ConfigMap rke2-etcd-snapshots, and empty its `data`.
   effects: [changes-etcd, stops]
+  edits: in-part
   source: SUSE KB 000021272
 s3-certificate:
   match: ['(initialize s3 client|existence of bucket|snapshot.* to s3).*x509: ']
@@ -74,6 +75,7 @@ s3-certificate:
   meaning: RKE2 does not accept the S3 endpoint's certificate
   repair: Name its CA in `etcd-s3-endpoint-ca`, and use a name that the certificate has in `etcd-s3-endpoint`.
   effects: [harmless]
+  edits: server-setting
   source: k3s-io/k3s:pkg/etcd/s3/s3.go
 s3-denied:
   match: ['(initialize s3 client|existence of bucket|snapshot.* to s3).*(access denied|failed to get credentials|does not exist in our records|signature we calculated)']
@@ -95,6 +97,7 @@ s3-endpoint:
   meaning: RKE2 cannot reach or find the bucket
   repair: Check `etcd-s3-endpoint`, which is a host and a port without a scheme, and the bucket, its region, `etcd-s3-bucket-lookup-type` and the proxy. A plain HTTP endpoint needs `etcd-s3-insecure`.
   effects: [harmless]
+  edits: in-part
   source: k3s-io/k3s:pkg/etcd/s3/s3.go
   is_wrapper: true
   inner_error: ['bucket.* (does not exist|name|is not valid)|endpoint|region|moved permanently']

@@ -47,6 +47,7 @@ api-unreachable:
   meaning: '{program} cannot reach the server at the quoted address'
   repair: If that server still exists, start it and open ports 6443 and 9345. Otherwise correct `server`.
   effects: [starts]
+  edits: in-part
   restart: Then restart {unit} if you have changed `server`.
   source: rancher/rke2-docs:docs/install/requirements.md
   is_symptom: true
@@ -71,6 +72,7 @@ etcd-joins-itself:
   meaning: this server cannot list etcd's members for a joining server, which is itself if `server` leads back to it
   repair: Let the load balancer send port 9345 only to servers that have started, or name a running server in `server`.
   effects: [harmless]
+  edits: in-part
   restart: Then restart {unit}.
   source: rancher/rke2#5804
   is_symptom: true
@@ -79,6 +81,7 @@ static-pod-manifest:
   meaning: the kubelet cannot read the manifest of a static pod
   repair: Correct the settings from which RKE2 writes it. Backups and other foreign files do not belong in agent/pod-manifests.
   effects: [harmless]
+  edits: in-part
   source: kubernetes/kubernetes:pkg/kubelet/config/file.go
   is_symptom: true
 image-archive:
@@ -150,6 +153,7 @@ file-denied:
   meaning: the container may not use the quoted file, because of SELinux or the file's owner
   repair: If SELinux is enforcing on the node, find the denial with `ausearch -m avc -ts recent`. Install the current container-selinux and rke2-selinux, set `selinux` to true for RKE2, and restore the labels of the denied path with `restorecon -R`. If there is no denial, make the file's owner fit the pod's runAsUser and fsGroup.
   effects: [harmless]
+  edits: in-part
   source: rancher/rke2#308
   is_symptom: true
 watched-kind-missing:

@@ -18,7 +18,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
 )
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.setting_keys import (
     get_component_flags,
     get_items,
@@ -92,7 +92,7 @@ def _check_settings(
     def refuse(key: str, consequence: str) -> Finding:
         return Finding(
             f"its `{key}` has changed since RKE2 started, so {consequence}",
-            hint=Fix(f"undo that change in {startup.locate(key)}", Effect.HARMLESS),
+            hint=startup.advise(key, "undo that change"),
         )
 
     data_dirs = {get_value(values, "data-dir") or DATA_DIR for values in (settings, running)}
@@ -129,10 +129,7 @@ def check_same_datastore(startup: StartupSettings, servers: ServerSettings) -> I
     if location and 2 * counts[location] <= counts.total():
         yield Finding(
             f"its `{key}` names another host or database than that of other servers",
-            hint=Fix(
-                f"correct it in {startup.locate(key)}, unless both lead to the same data",
-                Effect.HARMLESS,
-            ),
+            hint=startup.advise(key, "correct it", ", unless both lead to the same data"),
         )
 
 
@@ -153,7 +150,7 @@ def _check_host_name(
     expected = node.name.lower()
     if is_enabled(startup.values, "with-node-id"):
         expected = re.sub(r"-[0-9a-f]{8}\Z", "", expected)
-    hint = Fix(f"set `node-name: {expected}` in {startup.locate('node-name')}", Effect.HARMLESS)
+    hint = startup.advise("node-name", f"set `node-name: {expected}`")
     name = require_success(current).text.strip()
     # Without a name in this file, or with `localhost`, the name comes from DHCP.
     names_at_boot = re.findall(
@@ -182,7 +179,11 @@ def check_node_ip_present(
     if not address.is_unspecified and all(interface.ip != address for interface in addresses):
         yield Finding(
             f"its `node-ip`, {address}, is on none of its interfaces",
-            hint=Fix(f"give the host that address, or correct {location}", Effect.HARMLESS),
+            hint=Fix(
+                f"give the host that address, or correct {location}",
+                Effect.HARMLESS,
+                edits=Edit.IN_PART,
+            ),
             code="address-not-on-host",
         )
 
@@ -205,9 +206,6 @@ def _check_default_address(
         yield Finding(
             f"it would come back with another address than {excerpt(known[0])}{consequence}",
             details=["without `node-ip`, RKE2 uses the interface of the default route"],
-            hint=Fix(
-                f"keep the address, and set it as `node-ip` in {startup.locate('node-ip')}",
-                Effect.HARMLESS,
-            ),
+            hint=startup.advise("node-ip", "keep the address, and set it as `node-ip`"),
             level=Level.FAIL if node.runs_etcd else Level.WARN,
         )

@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.passwords import REGISTRIES_PATH, register_registry_passwords
 from rke2_acceptance.components.nodes.private_files import (
     PrivateFile,
@@ -98,7 +98,7 @@ def check_named_files(
         if is_hidden(path):
             yield Finding(
                 f"its `{key}` names a file by something other than a plain, absolute path",
-                hint=Fix(f"correct it for {node.name} in {startup.locate(key)}", Effect.HARMLESS),
+                hint=startup.advise(key, f"correct it for {node.name}"),
                 code=_CODE,
                 level=Level.UNKNOWN,
             )
@@ -132,7 +132,11 @@ def check_named_files(
         yield Finding(
             f"{excerpt(path)}, which {sources[path]} names, does not exist",
             expected="so RKE2 would write a policy that logs nothing" if path == policy else "",
-            hint=Fix("restore the file, or remove the setting that names it", Effect.HARMLESS),
+            hint=Fix(
+                "restore the file, or remove the setting that names it",
+                Effect.HARMLESS,
+                edits=Edit.IN_PART,
+            ),
             code=_CODE,
             # A node that has run would lose its policy without notice, but a new one has none yet.
             level=Level.WARN if is_first_start and path == policy else Level.FAIL,

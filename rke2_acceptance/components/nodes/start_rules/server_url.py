@@ -35,8 +35,7 @@ def check_server_url(
     example = _format_url(cluster, cluster.control_planes[0])
     if cluster.is_partial:
         example = f"https://SERVER:{network.supervisor_port}"
-    advice = f"set `server` in {startup.locate('server')}, for example to {example}"
-    hint = Fix(advice, Effect.HARMLESS)
+    hint = startup.advise("server", "set `server`", f", for example to {example}")
     if not url:
         needs_other_etcd = is_enabled(startup.values, "disable-etcd") and cluster.etcd_nodes
         if node.role is Role.WORKER:

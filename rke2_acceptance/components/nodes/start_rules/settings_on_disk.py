@@ -7,9 +7,8 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.transport.routes import get_known_names
-from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import (
     FORMS,
     Form,
@@ -72,7 +71,7 @@ def _check_certificate_names(
         yield Finding(
             f"its `tls-san` lacks {host}, so clients of that endpoint would reject the "
             "certificate that RKE2 issues next",
-            hint=Fix(f"add {host} to `tls-san` in {startup.locate('tls-san')}", Effect.HARMLESS),
+            hint=startup.advise("tls-san", f"add {host} to `tls-san`"),
         )
 
 

@@ -13,8 +13,7 @@ from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
 from rke2_acceptance.components.nodes.setting_values import quote_value
 
@@ -133,7 +132,7 @@ def _check_key(
     comparison = f"but {source} {quote_value(expected)}"
     if not is_fixed and running.get(node) == value:
         return Finding(observed, expected=comparison, level=Level.WARN)
-    advice = f"set `{key}` to {quote_value(expected)} in {startup.locate(key)}"
-    if not is_fixed:
-        advice += ", or make the same change on every server first"
-    return Finding(observed, expected=comparison, hint=Fix(advice, Effect.HARMLESS))
+    ending = "" if is_fixed else ", or make the same change on every server first"
+    # A restart applies even a fixed setting, because the cluster already has that value.
+    hint = startup.advise(key, f"set `{key}` to {quote_value(expected)}", ending)
+    return Finding(observed, expected=comparison, hint=hint)

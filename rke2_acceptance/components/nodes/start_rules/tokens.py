@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.results import require_known
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR, adapt_command
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.setting_keys import get_value
 from rke2_acceptance.components.nodes.setting_values import TokenDigest, quote_value
 from rke2_acceptance.components.nodes.startup import Startup
@@ -127,7 +127,9 @@ def _check_agent_token(
         return Finding(observed, level=Level.WARN)
     return Finding(
         "its `agent-token` is neither the cluster's nor that of all other servers",
-        hint=Fix("give every server the same `agent-token`, or none", Effect.HARMLESS),
+        hint=Fix(
+            "give every server the same `agent-token`, or none", Effect.HARMLESS, edits=Edit.SETTING
+        ),
     )
 
 
@@ -143,4 +145,5 @@ def _build_advice(
     command = adapt_command(ctx.cluster, server.name, f"sudo cat {DATA_DIR}/server/{name}")
     path = get_value(startup.values, "token-file")
     place = quote_value(path) if path else "`token` in RKE2's configuration"
-    return Fix(f"set {place} to the output of this:\non {server.name}: {command}", Effect.HARMLESS)
+    advice = f"set {place} to the output of this:\non {server.name}: {command}"
+    return Fix(advice, Effect.HARMLESS, edits=Edit.SETTING)

@@ -6,11 +6,10 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.results import (
     excerpt,
 )
-from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.nodes.setting_keys import (
     BOOLEANS,
     FORMS,
@@ -69,7 +68,7 @@ def check_values(startup: StartupSettings, proven: ConfigValues) -> Iterator[Fin
 
 def _refuse(startup: StartupSettings, key: str, observed: str, advice: str) -> Finding:
     """Return a finding about a setting, with advice that says where it is given."""
-    hint = Fix(f"{advice} in {startup.locate(key)}", Effect.HARMLESS)
+    hint = startup.advise(key, advice)
     return Finding(f"its `{key}` {observed}", hint=hint, code="invalid-setting")
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes, RegisteredNode
 from rke2_acceptance.cluster.queries.query import or_unknown
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.private_files import PrivateFiles, is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import (
     BOOLEANS,
@@ -62,7 +62,11 @@ def check_removed_settings(
             yield Finding(
                 f"its `{removed.key}` {value}, with which RKE2 does not start from {since} on",
                 details=[f"see {removed.source}"],
-                hint=Fix(f"in {startup.locate(removed.key)}, {removed.advice}", Effect.HARMLESS),
+                hint=Fix(
+                    f"in {startup.locate(removed.key)}, {removed.advice}",
+                    Effect.HARMLESS,
+                    edits=Edit.IN_PART,
+                ),
                 code="removed-setting",
                 level=Level.FAIL if version else Level.WARN,
             )

@@ -12,8 +12,6 @@ from rke2_acceptance.cluster.queries.known_causes import Log, list_causes
 from rke2_acceptance.operations.health.examination.reduction import Strength
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from rke2_acceptance.cluster.queries.known_causes import KnownCause
     from rke2_acceptance.operations.health.examination.reduction import DecisiveLine
 
@@ -93,17 +91,6 @@ def find_general_cause(line: DecisiveLine) -> KnownCause | None:
     text = line.quote.lower()
     causes = (cause for cause in list_causes() if cause.is_general)
     return next((cause for cause in causes if cause.match.matches(text)), None)
-
-
-def join_restart(steps: Iterable[str]) -> tuple[str, ...]:
-    """Put a restart on the line of the correction that it follows, which keeps a card short."""
-    lines: list[str] = []
-    for step in steps:
-        if lines and lines[-1].endswith(".") and step.startswith("Then restart "):
-            lines[-1] += f" {step}"
-        else:
-            lines.append(step)
-    return tuple(lines)
 
 
 def _name_settings(quote: str, arguments: str) -> str:

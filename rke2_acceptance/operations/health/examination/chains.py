@@ -22,7 +22,6 @@ from rke2_acceptance.operations.health.examination import (
 from rke2_acceptance.operations.health.examination.advice import (
     find_general_cause,
     interpret_line,
-    join_restart,
 )
 from rke2_acceptance.operations.health.examination.object_reader import is_platform_namespace
 from rke2_acceptance.operations.health.examination.other_end import list_mentioned_nodes
@@ -152,7 +151,9 @@ class ObjectExaminer:
         if find_test_object(finding) and not effects:
             # The gate removes its objects before anyone could describe them.
             commands = []
-        (advice,) = filter_findings([Finding("", diagnose=commands[:1], fix=fix)], ctx, measured)
+        (advice,) = filter_findings(
+            [Finding(suspect, diagnose=commands[:1], fix=fix)], ctx, measured
+        )
         advice = adapt_commands(advice, ctx.cluster)
         mentioned = list_mentioned_nodes(ctx.cluster, (quote.line.quote for quote in quotes))
         return Explanation(
@@ -161,7 +162,7 @@ class ObjectExaminer:
             examined=_sanitize(notes),
             suspect=sanitize(suspect, _MAX_TEXT_LENGTH),
             diagnose=_sanitize(advice.diagnose),
-            fix=join_restart(advice.fix),
+            fix=advice.fix,
             is_conclusive=end.is_conclusive or bool(end.suspect),
             chain=_sanitize(labels),
             causes=_sanitize(cause for step in chain[::-1] for cause in step.causes[::-1]),

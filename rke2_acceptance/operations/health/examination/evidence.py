@@ -30,7 +30,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
 )
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
-from rke2_acceptance.common.findings.repairs import Effect, Precondition
+from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
 from rke2_acceptance.components.etcd.etcd import find_member_nodes
 from rke2_acceptance.components.etcd.spare_quorum import (
     EtcdState,
@@ -436,6 +436,8 @@ def _check_etcd_member(ctx: Context, node: Node) -> Generator[Any, Any, None]:
                 yield Finding(
                     f"its etcd member has the address {address}, which the host does not have",
                     hint=Fix(
-                        "give the host that address again, and set it as `node-ip`", Effect.HARMLESS
+                        "give the host that address again, and set it as `node-ip`",
+                        Effect.HARMLESS,
+                        edits=Edit.IN_PART,
                     ),
                 )

@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.known_causes import Log, Topic, get_cause
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.transport.adaptation import remove_sudo, replace_paths
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.components.nodes.killall import format_killall_command
@@ -20,7 +20,6 @@ from rke2_acceptance.components.nodes.start_rules.server_url import split_url
 from rke2_acceptance.operations.health.examination.advice import (
     Suspicion,
     interpret_line,
-    join_restart,
 )
 from rke2_acceptance.operations.health.examination.log_reader import (
     POD_LOGS,
@@ -107,15 +106,9 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
         examined=tuple(sanitize(text, _MAX_TEXT_LENGTH) for text in examined),
         suspect=sanitize(suspicion.cause, _MAX_SUSPECT_LENGTH),
         diagnose=tuple(adapt(command) for command in (*commands, suspicion.diagnose) if command),
-        fix=join_restart(filter_repair(steps, situation)),
-        restarts=tuple(step for step in steps[1:] if _only_restarts(step)),
+        fix=filter_repair(steps, situation),
         is_conclusive=has_host_cause or any(line.strength < Strength.SYMPTOM for line in lines),
     )
-
-
-def _only_restarts(step: str) -> bool:
-    """Return whether a step that follows a correction does nothing but restart RKE2."""
-    return isinstance(step, Fix) and step.effects == {Effect.STOPS_NODE} and not step.requires
 
 
 def _list_observations(evidence: Evidence) -> Iterator[str]:
@@ -260,7 +253,7 @@ def _explain_rejected_password(evidence: Evidence, refusal: Refusal | None) -> I
         restart = f"Then restart {evidence.state.unit.name}."
         yield Suspicion(
             f"it registers as {name}, but another machine is Ready under that name",
-            (Fix(rename, Effect.HARMLESS), Fix(restart, Effect.STOPS_NODE)),
+            (Fix(rename, Effect.HARMLESS, edits=Edit.SETTING), Fix(restart, Effect.STOPS_NODE)),
         )
     if refusal and refusal.line.cause:
         yield refusal.interpret()

@@ -16,6 +16,7 @@ from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
 from rke2_acceptance.operations.health.causes import keepalived_cause
 from rke2_acceptance.operations.health.examination.examine import MAX_NODES, examine_nodes
 from rke2_acceptance.operations.health.examination.explain import NO_CAUSE, _is_refuted
+from rke2_acceptance.records.applylog.explanations import join_restart, only_restarts
 from rke2_acceptance.session.examining import _NODE_FAILURE_CODES, Examiner
 from rke2_acceptance.session.rolls.procedure import load_procedure
 from selftests.operations.health.examination.test_reduction import NODE_LOGS, reduce, zap
@@ -84,8 +85,8 @@ def test_a_clean_stop_is_reported_as_that(lab):
 @pytest.mark.thorough
 def test_an_explanation_names_the_restart_that_follows_its_correction(lab):
     explanation = examine(lab, fault("start-fails", node=SERVER, kubelet=BAD_FLAG))
-    assert explanation.restarts == ("Then restart rke2-server.",)
-    assert explanation.fix[-1].endswith(explanation.restarts)
+    assert tuple(filter(only_restarts, explanation.fix)) == ("Then restart rke2-server.",)
+    assert join_restart(explanation.fix)[-1].endswith(". Then restart rke2-server.")
 
 
 @pytest.mark.thorough

@@ -40,7 +40,7 @@ class LogHolder:
         self._was_compared = True
         try:
             holders = holder.parse_holders(self._read(), run.identity)
-            difference = self._find_difference(holders)
+            difference = holder.describe_difference(run.ledger, holders)
         except (InconclusiveError, LedgerError, OSError) as error:
             run.add_note(f"it is not known whether someone else has a newer apply log: {error}")
             return
@@ -62,13 +62,6 @@ class LogHolder:
             self._append(holder.format_holder(run.ledger.head, now, run.identity, run.operator))
         except (InconclusiveError, LedgerError, OSError) as error:
             run.add_note(f"other copies of the apply log will not learn of this run: {error}")
-
-    def _find_difference(self, holders: list[holder.Holder]) -> str | None:
-        """Return how the log differs. It is read again only if the lines in memory do not match."""
-        ledger = self._run.ledger
-        if not holders or any(line.hash == holders[-1].head.hash for line in ledger.read().lines):
-            return None
-        return holder.describe_difference(ledger.lines(), holders)
 
     def _format_advice(self, operator: str) -> str:
         """Return how to get the current log, and how to go on without it."""

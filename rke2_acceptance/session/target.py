@@ -7,6 +7,7 @@ import re
 import sys
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -16,9 +17,12 @@ from rke2_acceptance.cluster.inventory.limit_bounds import list_limit_warnings
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
 from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.progress import ReadProgress
 from rke2_acceptance.records.applylog.redaction import environment_secrets
 from rke2_acceptance.session.arguments import invocation, validation
+from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.health.selection import is_health_only
+from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.order import adopting
 from rke2_acceptance.session.report_names import name_selection, reserve_report
 from rke2_acceptance.session.state import CLUSTER, INVENTORY_SOURCE, SUITE_ACTIVE
@@ -29,7 +33,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.inventory.loader import Settings
     from rke2_acceptance.records.applylog.ledger import Ledger
-    from rke2_acceptance.records.applylog.state.log_state import LogState
+    from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
 
 
 DEFAULT_REPORT: pytest.StashKey[Path] = pytest.StashKey()
@@ -37,6 +41,7 @@ _STYLE_SHEETS: Final = tuple(
     PACKAGE_DIR / "records/report/pages/templates" / name
     for name in ("style.css", "pytest_html.css")
 )
+_READER: pytest.StashKey[LogReader] = pytest.StashKey()
 _LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
 
@@ -110,14 +115,36 @@ def convert_to_usage_error(error_type: type[Exception]) -> Iterator[None]:
         raise pytest.UsageError(str(error)) from None
 
 
+@contextmanager
+def _opening_log(config: pytest.Config) -> Iterator[None]:
+    """Show the progress of the log's first read, and let a signal end it without a report."""
+    config.add_cleanup(partial(setattr, ReadProgress, "descriptor", ReadProgress.descriptor))
+    ReadProgress.descriptor = Terminal.stderr_fd
+    signals = SignalHandler(lambda _: None)
+    signals.install()
+    try:
+        with convert_to_usage_error(LedgerError):
+            yield
+    except (pytest.UsageError, KeyboardInterrupt):
+        disable_html_report(config)
+        if signals.received_signal:
+            raise KeyboardInterrupt(f"interrupted by {signals.received_signal}") from None
+        raise
+    finally:
+        signals.restore()
+
+
 def open_ledger(config: pytest.Config) -> Ledger:
     """Return the cluster's apply log, or raise `UsageError` if it is unwritable or corrupt."""
     from rke2_acceptance.records.applylog.ledger import Ledger
 
     if _LEDGER not in config.stash:
-        with convert_to_usage_error(LedgerError):
-            reports, name = Path(config.option.reports), config.stash[CLUSTER].name
-            config.stash[_LEDGER] = Ledger.open(reports, name, resume=is_health_only(config))
+        reports = Path(config.option.reports)
+        name = config.stash[CLUSTER].name
+        with _opening_log(config):
+            config.stash[_LEDGER] = Ledger.open(
+                reports, name, always_scan=not is_health_only(config)
+            )
     return config.stash[_LEDGER]
 
 
@@ -134,8 +161,12 @@ def read_log(config: pytest.Config) -> LogState:
 
     read_only = config.option.plan or config.option.collectonly
     folder = Path(config.option.reports) / config.stash[CLUSTER].name
+    if read_only and _READER not in config.stash:
+        config.stash[_READER] = LogReader(folder, "")
+        with _opening_log(config):
+            config.stash[_READER].read()
     with convert_to_usage_error(LedgerError):
-        return (LogReader(folder, "") if read_only else open_ledger(config)).read()
+        return (config.stash[_READER] if read_only else open_ledger(config)).read()
 
 
 def activate_suite(config: pytest.Config) -> None:

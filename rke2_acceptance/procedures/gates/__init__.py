@@ -6,6 +6,7 @@ the files in a run of gates, and otherwise those of the log that is being read.
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
@@ -23,7 +24,7 @@ from rke2_acceptance.procedures.runbook.existing_cluster import EXISTING_CLUSTER
 from rke2_acceptance.procedures.runbook.phases import Phase
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.procedures.model.gate import Step
@@ -78,6 +79,20 @@ def use_logged_declarations(declarations: Declarations) -> None:
     """Use the declarations of a log, unless this process has pinned its own."""
     if not _IN_USE.is_pinned and declarations is not _IN_USE.declarations:
         use_declarations(declarations)
+
+
+@contextmanager
+def override_declarations(declarations: Declarations) -> Iterator[None]:
+    """Use these declarations inside the block, even if this process has pinned its own."""
+    previous = _IN_USE.declarations
+    if declarations == previous:
+        yield
+        return
+    use_declarations(declarations, pin=_IN_USE.is_pinned)
+    try:
+        yield
+    finally:
+        use_declarations(previous, pin=_IN_USE.is_pinned)
 
 
 def validate_declarations(declarations: Declarations) -> None:

@@ -120,10 +120,10 @@ def parse_anchors(text: str, source: str) -> list[Anchor]:
     ]
 
 
-def read_report_anchors(folder: Path) -> tuple[list[Anchor], list[str]]:
+def read_report_anchors(folder: Path, pattern: str = "*.html") -> tuple[list[Anchor], list[str]]:
     """Return the anchors in a cluster's reports, and a note for each report that has none."""
     files, anchors, notes = PrivateDirectory(folder), [], []
-    for name in fnmatch.filter(files.list_names(), "*.html"):
+    for name in fnmatch.filter(files.list_names(), pattern):
         try:
             with translate_os_errors("read", Path(name)), files.open_reader(name) as report:
                 start = report.read(4096).decode("ascii", "replace")
@@ -141,18 +141,28 @@ def verify_log(
     folder: Path,
     remote_anchors: Iterable[Anchor] = (),
     on_line: Callable[[LogLine], None] = lambda _: None,
+    chain: ChainVerifier | None = None,
 ) -> Verification:
     """Verify the log's hash chain, head file and anchors, and return the result.
 
-    `on_line` is called with each line, so that the caller need not read the log again.
+    `on_line` is called with each line, so that the caller need not read the log again. With a
+    `chain` from a checkpoint, only the lines after that checkpoint are read.
     """
     with translate_os_errors("read", folder):
         anchors, report_notes = read_report_anchors(folder)
     anchors += remote_anchors
-    chain, notes = ChainVerifier(anchored_seqs={anchor.head.seq for anchor in anchors}), []
+    chain = chain or ChainVerifier()
+    chain.anchored_seqs = {anchor.head.seq for anchor in anchors}
     chain.read_new_lines(folder, on_line)
+    notes = []
     try:
         head = read_head(folder)
+        # A run may have added a line since the end of the log was read.
+        while head and head.seq > (last_seq := chain.last.seq) and not chain.problems:
+            chain.read_new_lines(folder, on_line)
+            if chain.last.seq == last_seq:
+                break
+            head = read_head(folder)
     except LedgerError as error:
         chain.add_problem(chain.last.seq, str(error))
     except OSError as error:
@@ -178,7 +188,7 @@ def _compare_anchors(chain: ChainVerifier, anchors: Sequence[Anchor]) -> int:
     """Return how many anchors match the chain, and add a problem to it for each mismatch."""
     matching_seqs = []
     for (seq, digest), source in sorted(anchors, key=lambda anchor: anchor.head.seq):
-        if chain.hashes.get(seq) == digest:
+        if seq and chain.contains(LogHead(seq, digest)):
             matching_seqs.append(seq)
         elif seq > chain.last.seq:
             message = f"missing: {source} records line {seq}, the log was truncated here"

@@ -1,16 +1,19 @@
 """Reads the apply log without modifying it, and reports the lines at which its chain breaks."""
 
+import hashlib
+import os
 import shlex
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.records.applylog.errors import LedgerError, RecordError, translate_os_errors
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
-from rke2_acceptance.records.applylog.record import EMPTY_HEAD, GENESIS_HASH, LogHead, LogLine
+from rke2_acceptance.records.applylog.progress import ReadProgress
+from rke2_acceptance.records.applylog.record import EMPTY_HEAD, LogHead, LogLine
 
 LOG_FILE = "apply-log.jsonl"
 HEAD_FILE = "apply-log.head"
@@ -18,9 +21,13 @@ MAX_LINE_BYTES = 64 << 20
 LINE_TOO_LONG_MESSAGE = f"it is longer than {MAX_LINE_BYTES >> 20} MiB"
 _MAX_PROBLEMS = 20
 _RECENT_HASH_COUNT = 8
+_HASH_BYTES = hashlib.sha256().digest_size
+_BLOCK_BYTES = 1 << 20
 
 
-def _read_raw_lines(folder: Path, offset: int = 0) -> Iterator[bytes]:
+def _read_raw_lines(
+    folder: Path, offset: int = 0, *, show_progress: bool = True
+) -> Iterator[bytes]:
     """Yield the log's lines as bytes from an offset, stopping after one that is too long."""
     with (
         translate_os_errors("read", folder / LOG_FILE),
@@ -28,15 +35,19 @@ def _read_raw_lines(folder: Path, offset: int = 0) -> Iterator[bytes]:
         PrivateDirectory(folder).open_reader(LOG_FILE) as log,
     ):
         log.seek(offset)
+        progress = ReadProgress("Reading", offset, os.fstat(log.fileno()).st_size)
         while raw := log.readline(MAX_LINE_BYTES + 1):
+            offset += len(raw)
+            if show_progress:
+                progress.update(offset)
             yield raw
             if len(raw) > MAX_LINE_BYTES:
                 return
 
 
-def read_log_lines(folder: Path) -> Iterator[LogLine]:
+def read_log_lines(folder: Path, *, show_progress: bool = True) -> Iterator[LogLine]:
     """Yield the complete lines of the log in a cluster's directory, or nothing if there is none."""
-    for number, raw in enumerate(_read_raw_lines(folder), start=1):
+    for number, raw in enumerate(_read_raw_lines(folder, show_progress=show_progress), start=1):
         if len(raw) > MAX_LINE_BYTES:
             raise build_broken_log_error(folder, f"line {number}: {LINE_TOO_LONG_MESSAGE}")
         if not raw.endswith(b"\n"):
@@ -96,22 +107,33 @@ class ChainProblem(NamedTuple):
     text: str
 
 
-@dataclass(slots=True)
+@dataclass
 class ChainVerifier:
     """Verifies the hash chain incrementally, and collects the problems that it finds."""
 
     anchored_seqs: Collection[int] = ()  # the numbers of the lines that have an anchor
-    hashes: dict[int, str] = field(default_factory=dict)  # of anchored and recent lines
     line_count: int = 0
     last: LogHead = EMPTY_HEAD
     partial_line_bytes: int = 0  # after the last newline, left by a run killed while writing
     problems: list[ChainProblem] = field(default_factory=list)
     _size: int = 0
-    _last_offset: int = 0
     _unreadable_count: int = 0  # lines since `last`
+    _intact_hashes: bytearray = field(default_factory=bytearray)  # until the first problem
+    _later_hashes: dict[int, str] = field(default_factory=dict)  # of anchored and recent lines
+    _saved_digest: bytes = b""  # of the bytes that had been read when the verifier was pickled
+
+    def __post_init__(self) -> None:
+        self._content_hash = hashlib.sha256()
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Replace the running hash, which cannot be pickled, with its digest. See `resume`."""
+        state = dict(vars(self))
+        state["_saved_digest"] = state.pop("_content_hash").digest()
+        return state
 
     def read_new_lines(self, folder: Path, on_line: Callable[[LogLine], None]) -> None:
         """Verify each line that has not been read yet, and pass it to `on_line`."""
+        self.partial_line_bytes = 0
         for raw in _read_raw_lines(folder, self._size):
             if len(raw) > MAX_LINE_BYTES:
                 self.add_problem(self.line_count + 1, LINE_TOO_LONG_MESSAGE)
@@ -119,8 +141,9 @@ class ChainVerifier:
             self.partial_line_bytes = 0 if raw.endswith(b"\n") else len(raw)
             if self.partial_line_bytes:
                 return
-            self._last_offset = self._size
-            self.line_count, self._size = self.line_count + 1, self._size + len(raw)
+            self.line_count += 1
+            self._size += len(raw)
+            self._content_hash.update(raw)
             try:
                 line = LogLine.decode(raw[:-1])
             except RecordError as error:
@@ -130,13 +153,21 @@ class ChainVerifier:
                 self._verify_link(line)
                 on_line(line)
 
-    def matches_log(self, folder: Path) -> bool:
-        """Return whether the log has the line that was read last, at the same offset."""
-        raw = next(_read_raw_lines(folder, self._last_offset), b"")
-        with suppress(RecordError):
-            complete = raw.endswith(b"\n") and self._last_offset + len(raw) == self._size
-            return complete and LogLine.decode(raw[:-1]).head == self.last
-        return False
+    def resume(self, folder: Path) -> bool:
+        """Prepare an unpickled verifier, and return whether the bytes it has read are unchanged."""
+        self._content_hash = hashlib.sha256()
+        progress = ReadProgress("Verifying", 0, self._size)
+        with PrivateDirectory(folder).open_reader(LOG_FILE) as log:
+            while block := log.read(min(_BLOCK_BYTES, self._size - log.tell())):
+                self._content_hash.update(block)
+                progress.update(log.tell())
+        return self._content_hash.digest() == self._saved_digest
+
+    def contains(self, head: LogHead) -> bool:
+        """Return whether a line with this number and hash has been read."""
+        end = head.seq * _HASH_BYTES
+        intact_hash = self._intact_hashes[end - _HASH_BYTES : end].hex()
+        return head == EMPTY_HEAD or head.hash == self._later_hashes.get(head.seq, intact_hash)
 
     def _verify_link(self, line: LogLine) -> None:
         """Add a problem unless the line follows the previous one by number and by hash."""
@@ -150,9 +181,15 @@ class ChainVerifier:
         elif line.prev != self.last.hash and not self._unreadable_count:
             message = f"it was changed: line {number} records a different hash for it"
             self.add_problem(max(number - 1, 1), message)
-        self.hashes[line.seq], self.last, self._unreadable_count = line.hash, line.head, 0
+        self.last = line.head
+        self._unreadable_count = 0
+        if not self.problems:
+            self._intact_hashes += bytes.fromhex(line.hash)
+            return
+        # In a broken log, a line's number does not tell its position.
+        self._later_hashes[line.seq] = line.hash
         if line.seq - _RECENT_HASH_COUNT not in self.anchored_seqs:
-            self.hashes.pop(line.seq - _RECENT_HASH_COUNT, None)
+            self._later_hashes.pop(line.seq - _RECENT_HASH_COUNT, None)
 
     def add_problem(self, line: int, text: str) -> None:
         """Record a problem, unless the maximum number has been reached."""
@@ -171,9 +208,7 @@ class ChainVerifier:
             self.add_problem(
                 last + 1, f"missing: the log was truncated here, the head file names line {seq}"
             )
-        elif seq > last - _RECENT_HASH_COUNT and digest != (
-            self.hashes.get(seq) if seq else GENESIS_HASH
-        ):
+        elif seq > last - _RECENT_HASH_COUNT and not self.contains(LogHead(seq, digest)):
             self.add_problem(seq, "it is not the line that the head file records")
         elif last > seq + 1:
             self.add_problem(seq + 2, f"no run wrote it: the head file ends at line {seq}")

@@ -17,13 +17,13 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import LineKind, LogHead
-from rke2_acceptance.records.applylog.state.history import parse_gate_record
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
     from datetime import datetime
 
     from rke2_acceptance.records.applylog.record import LogLine
+    from rke2_acceptance.records.applylog.state.log_state import LogReader
 
 ADVICE_FIELD: Final = "get_log"
 """The field of a deviation that says how to get the holder's log."""
@@ -61,24 +61,16 @@ def parse_holders(text: str, identity: str) -> list[Holder]:
     ]
 
 
-def describe_difference(lines: Iterable[LogLine], holders: Sequence[Holder]) -> str | None:
-    """Return how these lines differ from the last holder's log, or None if they contain it."""
-    heads = {holder.head for holder in holders}
+def describe_difference(reader: LogReader, holders: Sequence[Holder]) -> str | None:
+    """Return how the log differs from the last holder's log, or None if it contains that log."""
+    if not holders or reader.contains(holders[-1].head):
+        return None
     latest = holders[-1]
-    last_shared_seq = 0
-    last_verdict_seq = 0
-    for line in lines:
-        head = LogHead(line.seq, line.hash)
-        if head == latest.head:
-            return None
-        if head in heads:
-            last_shared_seq = line.seq
-        record = None if line.is_from_roll else parse_gate_record(line)
-        if record and record.verdict.supersedes_earlier:
-            last_verdict_seq = line.seq
+    shared_seqs = (holder.head.seq for holder in holders if reader.contains(holder.head))
+    last_shared_seq = max(shared_seqs, default=0)
     if not last_shared_seq:
         state = "this log has none of its recent runs"
-    elif last_verdict_seq <= last_shared_seq:
+    elif reader.read().last_verdict_seq <= last_shared_seq:
         state = "this copy is behind it"
     else:
         state = f"this copy has forked from it after line {last_shared_seq}"

@@ -29,6 +29,7 @@ from rke2_acceptance.records.applylog.chain import (
     LINE_TOO_LONG_MESSAGE,
     LOG_FILE,
     MAX_LINE_BYTES,
+    ChainVerifier,
     build_broken_log_error,
     read_head,
     read_log_lines,
@@ -42,9 +43,13 @@ from rke2_acceptance.records.applylog.errors import (
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory, write_all
 from rke2_acceptance.records.applylog.record import EMPTY_HEAD, LineKind, LogHead, LogLine
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.records.applylog.state import checkpoint, history
 from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
 
 LOCK_FILE = "apply-log.lock"
+
+_LINES_PER_CHECKPOINT = 4_000
+"""A long read saves its progress this often, so that a signal or a deadline does not waste it."""
 
 _GIT_ATTRIBUTES_FILE = ".gitattributes"
 _GIT_ATTRIBUTES = (
@@ -125,20 +130,36 @@ class Ledger(LogReader):
         *,
         run: str | None = None,
         lock_timeout: float = 5.0,
-        resume: bool = False,
+        always_scan: bool = True,
     ) -> Self:
-        """Open the log of a cluster for a new run, and verify it.
+        """Open the log of a cluster for a new run, verify it, and update its checkpoint.
 
-        With `resume`, it is verified from its checkpoint, and the directory, which grows with
-        every report, is not searched for stale files and wrong permissions.
+        Without `always_scan`, the directory, which grows with every report, is searched for stale
+        files and wrong permissions only if there is no valid checkpoint.
         """
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}", cluster):
             allowed = "letters, digits, `.`, `_` and `-` only, and not a `.` first"
             raise LedgerError(f"cluster name {cluster!r} is not a valid directory name: {allowed}")
         ledger = cls(reports / cluster, run or _generate_timestamp_id(3), lock_timeout)
-        ledger._prepare(scan=not (resume and ledger.resume()))
-        ledger.read()
+        ledger._progress = ledger._load_checkpoint()
+        ledger._prepare(scan=always_scan or not ledger.resumed_at)
+        ledger._update_checkpoint()
         return ledger
+
+    def _update_checkpoint(self) -> None:
+        """Read the log and save its state, before any caller can have changed that state."""
+        saved_at = self.resumed_at
+
+        def save_periodically(chain: ChainVerifier, log: LogState) -> None:
+            nonlocal saved_at
+            if chain.last.seq - saved_at >= _LINES_PER_CHECKPOINT:
+                checkpoint.save_checkpoint(self.folder, chain, log)
+                saved_at = chain.last.seq
+
+        chain, log = self._read_new_lines(save_periodically)
+        # The report of a killed run is built from a checkpoint that precedes the run.
+        if not history.list_unreported_runs(self.folder, log.lines, saved_at):
+            checkpoint.save_checkpoint(self.folder, chain, log)
 
     def _prepare(self, *, scan: bool) -> None:
         """Create the directory and the reserve, and clean up after killed runs."""

@@ -159,13 +159,8 @@ def _run_status(folder: Path, options: argparse.Namespace) -> CommandOutput:
             ),
         ]
 
-    resumed = LogReader(folder, "").read_from_checkpoint()
-    log = resumed or LogState()
-    return (
-        CommandOutput(0, build_lines(), sys.stdout)
-        if resumed
-        else _run_if_log_verifies(folder, build_lines, log.add_line)
-    )
+    log, verification = LogReader(folder, "").verify()
+    return _run_if_verified(verification, build_lines)
 
 
 def _run_dod(folder: Path, _: argparse.Namespace) -> CommandOutput:
@@ -175,8 +170,8 @@ def _run_dod(folder: Path, _: argparse.Namespace) -> CommandOutput:
         progress = done_progress.compute_done_progress(log)
         return [_describe_cluster(folder, log), *format_done_lines(progress)]
 
-    log = LogState()
-    return _run_if_log_verifies(folder, build_lines, log.add_line)
+    log, verification = LogReader(folder, "").verify()
+    return _run_if_verified(verification, build_lines)
 
 
 def _run_show(folder: Path, options: argparse.Namespace) -> CommandOutput:
@@ -185,7 +180,10 @@ def _run_show(folder: Path, options: argparse.Namespace) -> CommandOutput:
     def build_lines() -> Iterable[str]:
         if not last_lines:
             raise LedgerError(f"{folder / LOG_FILE}: there is no run {options.run!r}")
-        runs, live = _stream_runs(folder, last_lines), list_live_runs(folder)
+        # If every run is printed, progress lines would only garble the output in a pager.
+        lines = read_log_lines(folder, show_progress=bool(options.run or options.gate))
+        runs = _stream_runs(lines, last_lines)
+        live = list_live_runs(folder)
         return (line for run in runs for line in format_run_lines(run, options.gate, live))
 
     def remember_last_line(line: LogLine) -> None:
@@ -193,13 +191,15 @@ def _run_show(folder: Path, options: argparse.Namespace) -> CommandOutput:
             last_lines[line.run] = line.seq
 
     last_lines: dict[str, int] = {}
-    return _run_if_log_verifies(folder, build_lines, remember_last_line)
+    return _run_if_verified(anchors.verify_log(folder, on_line=remember_last_line), build_lines)
 
 
-def _stream_runs(folder: Path, last_lines: Mapping[str, int]) -> Iterator[history.LoggedRun]:
+def _stream_runs(
+    lines: Iterable[LogLine], last_lines: Mapping[str, int]
+) -> Iterator[history.LoggedRun]:
     """Yield those runs in the order in which they began, each once its last line has been read."""
     pending: dict[str, history.LoggedRun] = {}
-    for line in expand_compact_lines(read_log_lines(folder)):
+    for line in expand_compact_lines(lines):
         # The checks of a compact record share the number of its line, which comes after them.
         while pending and last_lines[first := next(iter(pending))] < line.seq:
             yield pending.pop(first)
@@ -247,16 +247,13 @@ def _run_render(folder: Path, options: argparse.Namespace) -> CommandOutput:
             )
         ]
 
-    return _run_if_log_verifies(folder, write_page, log.add_line)
+    return _run_if_verified(anchors.verify_log(folder, on_line=log.add_line), write_page)
 
 
-def _run_if_log_verifies(
-    folder: Path,
-    build_lines: Callable[[], Iterable[str]],
-    on_line: Callable[[LogLine], None] = lambda _: None,
+def _run_if_verified(
+    verification: anchors.Verification, build_lines: Callable[[], Iterable[str]]
 ) -> CommandOutput:
-    """Verify the log and return the output of `build_lines`, or the problems if it is broken."""
-    verification = anchors.verify_log(folder, on_line=on_line)
+    """Return the output of `build_lines`, or the log's problems if it is broken."""
     if verification.problems:
         return CommandOutput(EXIT_BROKEN_LOG, format_verification_lines(verification), sys.stderr)
     return CommandOutput(0, build_lines(), sys.stdout)

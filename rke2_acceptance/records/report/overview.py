@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import get_terminal_width, shorten
 from rke2_acceptance.common.workstation.installation import PREFLIGHT_SUFFIX, UNDISCOVERED_SUFFIX
-from rke2_acceptance.records.applylog import anchors
 from rke2_acceptance.records.applylog.chain import LOG_FILE
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import LineKind
@@ -26,11 +25,9 @@ if TYPE_CHECKING:
 def read_verified_log(folder: Path) -> LogState | None:
     """Return the state of a cluster's log, or None if that is broken or cannot be read."""
     try:
-        log = LogReader(folder, "").read_from_checkpoint()
-        if log is None:
-            log = LogState()
-            if anchors.verify_log(folder, on_line=log.add_line).problems:
-                return None
+        log, verification = LogReader(folder, "").verify()
+        if verification.problems:
+            return None
         log.undo_tracker.running_drills = find_running_drills(folder)
     except LedgerError:
         return None

@@ -51,19 +51,16 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     if run is None:
         return
     from rke2_acceptance.records.applylog.errors import LedgerError
-    from rke2_acceptance.records.applylog.state import history
     from rke2_acceptance.records.report.pages import render
 
-    # This opens every report, so a health run does it only for a run that was killed just before.
-    unfinished = history.list_unfinished_runs(run.ledger.read().lines)
-    if all(
-        other.id == run.ledger.run or other.lines[-1].seq <= run.ledger.resumed_at
-        for other in unfinished
-    ):
-        return
+    ledger = run.ledger
     try:
         render.write_missing_reports(
-            run.ledger.folder, run.ledger.read(), datetime.now(UTC), current_run=run.ledger.run
+            ledger.folder,
+            ledger.read(),
+            datetime.now(UTC),
+            current_run=ledger.run,
+            after_seq=ledger.resumed_at,
         )
     except LedgerError as error:
         session.config.stash[REPORT_ERRORS].append(str(error))

@@ -31,6 +31,17 @@ def write_log(reports, runs=7):
     return reports / "prod"
 
 
+def read_whole_log(folder):
+    return LogState.from_lines(chain.read_log_lines(folder))
+
+
+def read_from_checkpoint(folder):
+    reader = LogReader(folder, "")
+    log = reader.read()
+    assert reader.resumed_at
+    return log
+
+
 def summarize(log):
     return log.health, log.checks, log.lines, log.current.identity, log.open_undos
 
@@ -68,15 +79,15 @@ def test_compact_runs_extend_the_trends_and_keep_when_a_finding_began(tmp_path):
 def test_the_state_keeps_nothing_of_old_unchanged_runs(tmp_path):
     """The generator relies on this when it leaves those runs out of its checkpoint."""
     generate_health_log(tmp_path, "prod", [record()], 500)
-    resumed = LogReader(tmp_path / "prod", "").read_from_checkpoint()
-    assert summarize(resumed) == summarize(LogReader(tmp_path / "prod", "").read())
+    resumed = read_from_checkpoint(tmp_path / "prod")
+    assert summarize(resumed) == summarize(read_whole_log(tmp_path / "prod"))
 
 
 def test_resuming_gives_what_a_full_read_gives(tmp_path):
     folder = write_log(tmp_path)
     Ledger.open(tmp_path, "prod").append(LineKind.CHECK, **record().to_fields())
-    resumed = LogReader(folder, "").read_from_checkpoint()
-    assert summarize(resumed) == summarize(LogReader(folder, "").read())
+    resumed = read_from_checkpoint(folder)
+    assert summarize(resumed) == summarize(read_whole_log(folder))
 
 
 @pytest.mark.parametrize("damage", ["missing", "cut", "flipped", "foreign", "ahead", "code"])
@@ -95,10 +106,10 @@ def test_an_invalid_checkpoint_is_ignored(tmp_path, damage):
             "code": checkpoint._compute_digest(call) + call,
         }
         path.write_bytes(changed[damage])
-    ledger = Ledger.open(folder.parent, "prod", resume=True)
+    ledger = Ledger.open(folder.parent, "prod")
     assert not ledger.resumed_at
     assert not (tmp_path / "ran").exists()
-    assert summarize(ledger.read()) == summarize(LogReader(folder, "").read())
+    assert summarize(ledger.read()) == summarize(read_whole_log(folder))
 
 
 def test_a_checkpoint_of_other_code_is_ignored(tmp_path, monkeypatch):
@@ -107,15 +118,14 @@ def test_a_checkpoint_of_other_code_is_ignored(tmp_path, monkeypatch):
     assert checkpoint.load_checkpoint(folder) is None
 
 
-def test_damage_before_the_checkpoint_is_found_by_a_full_read(tmp_path):
+def test_damage_before_the_checkpoint_is_found_by_every_command(tmp_path):
     folder = write_log(tmp_path)
     path = folder / chain.LOG_FILE
     path.write_bytes(path.read_bytes().replace(b'summary"', b'summarY"', 1))
-    assert Ledger.open(tmp_path, "prod", resume=True).resumed_at
-    assert [run_command(folder, name) for name in ("status", "verify")] == [0, 1]
-    for resume in (False, True):
+    assert [run_command(folder, name) for name in ("status", "dod", "verify")] == [1, 1, 1]
+    for always_scan in (False, True):
         with pytest.raises(LedgerError, match="cannot be trusted"):
-            Ledger.open(tmp_path, "prod", resume=resume)
+            Ledger.open(tmp_path, "prod", always_scan=always_scan)
 
 
 def test_status_finds_a_log_that_was_cut_after_the_checkpoint(tmp_path):
@@ -137,17 +147,17 @@ def test_show_and_render_expand_compact_runs(tmp_path, capsys):
 
 def test_a_killed_run_gets_its_report_after_a_resumed_read(tmp_path):
     folder = write_log(tmp_path)
-    killed = Ledger.open(tmp_path, "prod", resume=True)
+    killed = Ledger.open(tmp_path, "prod")
     killed.append(LineKind.RUN_START, gates=["H11", "H12"])
     killed.append(LineKind.CHECK, **record(DISK).to_fields())
-    log = LogReader(folder, "").read_from_checkpoint()
+    log = read_from_checkpoint(folder)
     (page,) = render.write_missing_reports(folder, log, NOW, current_run="next")
     assert "H11" in page.read_text()
     assert "it was killed" in page.read_text()
 
 
 def test_unchanged_runs_do_not_accumulate_in_memory(tmp_path):
-    assert len(LogReader(write_log(tmp_path, 4), "").read().lines) == 2 * 4
+    assert len(read_whole_log(write_log(tmp_path, 4)).lines) == 2 * 4
 
 
 @pytest.mark.thorough

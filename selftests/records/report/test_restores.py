@@ -340,7 +340,7 @@ def test_a_restore_outlasts_its_lines_and_a_checkpoint(runs, tmp_path, monkeypat
     log = LogState(LogExcerpt(max_recent_lines=1))
     for line in runs.lines:
         log.add_line(line)
-    monkeypatch.setattr(ChainVerifier, "matches_log", lambda *_: True)
+    monkeypatch.setattr(ChainVerifier, "resume", lambda *_: True)
     checkpoint.save_checkpoint(tmp_path, ChainVerifier(), log)
     assert checkpoint.load_checkpoint(tmp_path)[1].restores.latest == runs.restore
 

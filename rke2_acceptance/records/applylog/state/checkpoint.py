@@ -1,8 +1,8 @@
 """The checkpoint: what reading the log up to some line has produced, so that it can be resumed.
 
 It is only a cache. It is ignored unless its digest matches, the same code wrote it, and the log
-has the line that it ends with at the same offset. No verdict of a gate or a drill depends on
-it, and `verify` does not use it.
+still starts with exactly the bytes that were read. The digest has no key, so it detects damage
+but not forgery. `verify` does not use the checkpoint.
 """
 
 import hashlib
@@ -21,17 +21,20 @@ from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 
 CHECKPOINT_FILE: Final = "apply-log.checkpoint"
 _MAX_BYTES: Final = 256 << 20
+_PICKLE_PROTOCOL: Final = 5  # Earlier ones store a bytearray as a call, which is not allowed.
 _SOURCE_PATTERNS: Final = (
     "records/applylog/**/*.py",
     "procedures/gates/*.py",
     "procedures/model/*.py",
-    "procedures/rolls/events.py",
+    "procedures/rolls/*.py",
     "procedures/runbook/**/*.py",
     "cluster/queries/finding_codes.py",
     "cluster/queries/findings.py",
     "cluster/queries/milestones.py",
-    "common/findings/repairs.py",
-    "common/findings/verdicts.py",
+    "cluster/inventory/access.py",
+    "cluster/inventory/health_checks.py",
+    "common/findings/*.py",
+    "common/messages/text.py",
 )
 _DATA_MODULES: Final = tuple(
     f"{PACKAGE_DIR.name}.records.applylog.{name}"
@@ -76,7 +79,7 @@ def save_checkpoint(folder: Path, chain: ChainVerifier, state: object) -> None:
     """Store the state that was reached at the end of the chain. A failure only costs time."""
     with suppress(OSError, LedgerError):
         buffer = io.BytesIO()
-        _DataPickler(buffer).dump((chain, state))
+        _DataPickler(buffer, _PICKLE_PROTOCOL).dump((chain, state))
         payload = buffer.getvalue()
         PrivateDirectory(folder).replace(CHECKPOINT_FILE, _compute_digest(payload) + payload)
 
@@ -88,14 +91,16 @@ def load_checkpoint(folder: Path) -> tuple[ChainVerifier, Any] | None:
         digest, payload = file.read(hashlib.sha256().digest_size), file.read(_MAX_BYTES)
         if digest == _compute_digest(payload):
             chain, state = _DataUnpickler(io.BytesIO(payload)).load()
-            if chain.matches_log(folder):
+            if chain.resume(folder):
                 return chain, state
     return None
 
 
 def _compute_digest(payload: bytes) -> bytes:
     """Return a SHA-256 digest of the payload combined with the hash of the source code."""
-    return hashlib.sha256(_hash_sources() + payload).digest()
+    digest = hashlib.sha256(_hash_sources())
+    digest.update(payload)
+    return digest.digest()
 
 
 @cache

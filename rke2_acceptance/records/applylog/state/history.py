@@ -1,11 +1,15 @@
 """Groups log lines into runs, and parses their records."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
 
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.gate import Step
 from rke2_acceptance.procedures.model.procedure import TaskGraph
+from rke2_acceptance.records.applylog.anchors import read_report_anchors
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
@@ -15,6 +19,9 @@ from rke2_acceptance.records.applylog.record import (
     list_or_empty,
     parse_name_set,
 )
+
+LOG_PAGE_FILE: Final = "apply-log.html"
+_REPORT_FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]{0,180}\.html")
 
 
 @dataclass(slots=True)
@@ -75,6 +82,28 @@ def group_by_run(lines: Iterable[LogLine]) -> list[LoggedRun]:
 def list_unfinished_runs(lines: Iterable[LogLine]) -> list[LoggedRun]:
     """Return the runs that have a start but no end, because they were killed or are running."""
     return [run for run in group_by_run(lines) if run.start and not run.end]
+
+
+def get_report_name(run: LoggedRun) -> str:
+    """Return the file name of a run's report, from its `run-start` line or else its id."""
+    announced = run.start.fields.get("report") if run.start else None
+    if (
+        isinstance(announced, str)
+        and _REPORT_FILE_NAME.fullmatch(announced)
+        and announced != LOG_PAGE_FILE
+    ):
+        return announced
+    return f"{re.sub(r'[^A-Za-z0-9._-]', '_', run.id)[:120]}.html"
+
+
+def list_unreported_runs(folder: Path, lines: Iterable[LogLine], after_seq: int) -> list[LoggedRun]:
+    """Return the unfinished runs that have written after that line and have no complete report."""
+    return [
+        run
+        for run in list_unfinished_runs(lines)
+        if run.lines[-1].seq > after_seq
+        and not read_report_anchors(folder, get_report_name(run))[0]
+    ]
 
 
 def is_phase_satisfied(phase: Step, records: Mapping[str, GateRecord], graph: TaskGraph) -> bool:

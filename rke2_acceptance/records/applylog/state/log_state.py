@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections import deque
-from contextlib import suppress
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import takewhile
 from operator import attrgetter
@@ -18,18 +18,17 @@ from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.gate import GateScope
 from rke2_acceptance.procedures.model.procedure import ALL_PARTS, TaskGraph
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
-from rke2_acceptance.records.applylog.chain import ChainVerifier, build_broken_log_error, read_head
+from rke2_acceptance.records.applylog.anchors import Verification, verify_log
+from rke2_acceptance.records.applylog.chain import ChainVerifier, build_broken_log_error
 from rke2_acceptance.records.applylog.declarations import (
     DECLARED_FIELD,
     get_code_digest,
     parse_declarations,
 )
-from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health import compact
 from rke2_acceptance.records.applylog.health.compact import is_compact
 from rke2_acceptance.records.applylog.health.history import HealthHistory, update_open_results
-from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.records.applylog.record import (
     ACCEPTED_FIELD,
     ACCEPTED_LINES_FIELD,
@@ -37,6 +36,7 @@ from rke2_acceptance.records.applylog.record import (
     Acceptance,
     GateRecord,
     LineKind,
+    LogHead,
     LogLine,
     dict_or_empty,
     list_or_empty,
@@ -56,7 +56,7 @@ from rke2_acceptance.records.applylog.state.rolls import RollHistory
 from rke2_acceptance.records.applylog.state.valid_records import ValidRecords
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
     from rke2_acceptance.procedures.model.declarations import Declarations
@@ -222,6 +222,7 @@ class LogState:
         self.current = ValidRecords()  # what later gates may depend on
         self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
+        self.last_verdict_seq = 0  # the last line in which a gate's verdict replaced earlier ones
         self.checks: dict[str, GateRecord] = {}
         self.open_checks: dict[str, list[GateRecord]] = {}  # failures that no later run has cleared
         self.rolls = RollHistory()
@@ -244,8 +245,11 @@ class LogState:
         """Update the state with the next line. A compact line counts as the lines it represents."""
         if line.kind is LineKind.RUN_START and DECLARED_FIELD in line.fields:
             declared = json.dumps(line.fields[DECLARED_FIELD])
-            if parse_declarations(declared) is not None:
+            if declared != self._declared and parse_declarations(declared) is not None:
                 self._declared = declared
+                with gates.override_declarations(self.declarations):
+                    self.current.apply_changed_declarations()
+                    self.historical.apply_changed_declarations()
         gates.use_logged_declarations(self.declarations)
         # A roll may be the first to learn from the servers that a restore has ended.
         if line.is_from_roll and OPEN_RESTORE not in line.fields:
@@ -267,6 +271,8 @@ class LogState:
     def _add_expanded_line(self, line: LogLine) -> None:
         """Update the gate results, pending undos and health history from one log line."""
         record = history.parse_gate_record(line)
+        if record and record.verdict.supersedes_earlier:
+            self.last_verdict_seq = line.seq
         if record and find_run_kind([record.gate]):
             # The gates of a restore count only for the run that they are in.
             record = None
@@ -274,8 +280,11 @@ class LogState:
             self.rolls.add_events(line)
             self.open_restore = str(line.fields.get(OPEN_RESTORE, self.open_restore))
         self.restores.add_line(line)
-        self.current.add_line(line, record)
-        self.historical.add_line(line, record)
+        # All commands share the checkpoint, so what survives a restore must depend only on the log.
+        may_be_restore = line.kind in {LineKind.STEP, LineKind.IDENTITY}
+        with gates.override_declarations(self.declarations) if may_be_restore else nullcontext():
+            self.current.add_line(line, record)
+            self.historical.add_line(line, record)
         self.undo_tracker.add_line(line, record, self.current.identity)
         self.alarms.add_line(line)
         self.excerpt.add_line(line)
@@ -385,38 +394,13 @@ class LogState:
 
 
 class LogReader:
-    """Follows a log as it grows: each line is read and checked once."""
+    """Follows a log as it grows, from its checkpoint if that is valid. It writes nothing."""
 
     def __init__(self, folder: Path, run: str) -> None:
-        self.folder, self.run = folder, run
-        self._progress: tuple[ChainVerifier, LogState] | None = None
+        self.folder = folder
+        self.run = run
         self.resumed_at = 0  # the last line that the checkpoint covered, if it was used
-
-    def resume(self) -> bool:
-        """Continue from the checkpoint, and return whether there is a valid one."""
-        match checkpoint.load_checkpoint(self.folder):
-            case (chain, LogState() as log):
-                log.excerpt.current_run = self.run
-                gates.use_logged_declarations(log.declarations)
-                self._progress, self.resumed_at = (chain, log), chain.last.seq
-        return bool(self.resumed_at)
-
-    def save_checkpoint(self) -> None:
-        """Let later health runs and `status` start from the present end of the log."""
-        with suppress(LedgerError):
-            self.read()
-            assert self._progress is not None
-            checkpoint.save_checkpoint(self.folder, *self._progress)
-
-    def read_from_checkpoint(self) -> LogState | None:
-        """Return the log's state using the checkpoint, or None if a full verification is needed."""
-        with suppress(LedgerError, OSError):
-            if self.resume():
-                log = self.read()
-                assert self._progress is not None
-                self._progress[0].verify_head(read_head(self.folder))
-                return None if self._progress[0].problems else log
-        return None
+        self._progress: tuple[ChainVerifier, LogState] | None = None
 
     def read(self) -> LogState:
         """Read any new lines and return the log's current state.
@@ -424,14 +408,49 @@ class LogReader:
         Raises:
             LedgerError: The log cannot be read, or its chain is broken.
         """
-        chain, log = self._progress or (ChainVerifier(), LogState(LogExcerpt(current_run=self.run)))
+        _, log = self._read_new_lines()
+        return log
+
+    def verify(self) -> tuple[LogState, Verification]:
+        """Return the log's state, and the result of verifying its chain, head file and anchors."""
+        chain, log = self._load_checkpoint()
+        return log, verify_log(self.folder, on_line=log.add_line, chain=chain)
+
+    def contains(self, head: LogHead) -> bool:
+        """Return whether the log has a line with this number and hash."""
+        chain, _ = self._read_new_lines()
+        return chain.contains(head)
+
+    def _load_checkpoint(self) -> tuple[ChainVerifier, LogState]:
+        """Return the chain and the state at the checkpoint, or else at the start of the log."""
+        match checkpoint.load_checkpoint(self.folder):
+            case (chain, LogState() as log):
+                gates.use_logged_declarations(log.declarations)
+            case _:
+                chain = ChainVerifier()
+                log = LogState()
+        log.excerpt.current_run = self.run
+        self.resumed_at = chain.last.seq
+        return chain, log
+
+    def _read_new_lines(
+        self, after_line: Callable[[ChainVerifier, LogState], None] = lambda *_: None
+    ) -> tuple[ChainVerifier, LogState]:
+        """Return the chain and the state at the end of the log, or raise at its first problem."""
+
+        def require_intact_chain() -> None:
+            if chain.problems:
+                raise build_broken_log_error(self.folder, "line {}: {}".format(*chain.problems[0]))
+
+        def add_line(line: LogLine) -> None:
+            require_intact_chain()
+            log.add_line(line)
+            after_line(chain, log)
+
+        chain, log = self._progress or self._load_checkpoint()
         # If a signal interrupts the reading, the half-updated state must not be reused.
         self._progress = None
-        chain.read_new_lines(self.folder, log.add_line)
-        if chain.problems:
-            if self.run:
-                # Health runs must not go on trusting a part of the log that is known to be broken.
-                PrivateDirectory(self.folder).remove(checkpoint.CHECKPOINT_FILE)
-            raise build_broken_log_error(self.folder, "line {}: {}".format(*chain.problems[0]))
+        chain.read_new_lines(self.folder, add_line)
+        require_intact_chain()
         self._progress = chain, log
-        return log
+        return chain, log

@@ -112,6 +112,23 @@ class ValidRecords:
         if self.identity and line.fields.get("identity") == self.identity:
             self.last_identified_seq = line.seq
 
+    def apply_changed_declarations(self) -> None:
+        """Invalidate the records that survived a restore only as their gates were declared then."""
+        drill = None if self.across_restores else self.restore_line
+        restores = (
+            (drill, _survives_restore_drill),
+            (self.manual_restore_line, _survives_gated_restore),
+        )
+
+        def should_keep(record: GateRecord) -> bool:
+            return gates.is_built_in(record.gate) or all(
+                survives(record)
+                for line, survives in restores
+                if line and (record.seq or 0) < line.seq
+            )
+
+        self._invalidate_records(should_keep)
+
     def _update_identity(self, line: LogLine) -> None:
         """Bind the log to the line's identity, and invalidate the records of a replaced cluster."""
         identity = get_line_identity(line)

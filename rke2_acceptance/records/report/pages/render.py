@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import re
-from typing import TYPE_CHECKING, Final
+from itertools import islice
+from typing import TYPE_CHECKING
 
-from rke2_acceptance.records.applylog import anchors
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.errors import LedgerError
-from rke2_acceptance.records.applylog.health.compact import expand_compact_lines
+from rke2_acceptance.records.applylog.health.compact import expand_compact_line, strip_compact_line
 from rke2_acceptance.records.applylog.liveness import may_run_be_alive
 from rke2_acceptance.records.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.records.applylog.state import checkpoint, history
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
-from rke2_acceptance.records.applylog.state.history import LoggedRun
+from rke2_acceptance.records.applylog.state.history import LOG_PAGE_FILE, LoggedRun, get_report_name
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import restore_summary, run_summary
 from rke2_acceptance.records.report.cards import Card, CardStatus
@@ -28,10 +27,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.records.applylog.record import LogHead, LogLine
     from rke2_acceptance.records.applylog.state.restores import LoggedRestore
-
-
-LOG_PAGE_FILE: Final = "apply-log.html"
-_REPORT_FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]{0,180}\.html")
 
 
 def write_log_page(folder: Path, log: LogState, at: datetime) -> Path:
@@ -71,7 +66,7 @@ def write_run_report(folder: Path, run_id: str, log: LogState, at: datetime) -> 
     run = next((run for run in history.group_by_run(lines) if run.id == run_id), None)
     if run is None:
         raise LedgerError(f"{folder}: there is no run {run_id!r} in the log")
-    return _write_report(folder, run, at, lines[-1].head)
+    return _write_reports(folder, [run], at, lines[-1].head)[0]
 
 
 def write_restore_report(folder: Path, run_id: str, log: LogState, page: str) -> Path:
@@ -106,7 +101,7 @@ def _write_ended_restore(folder: Path, run_id: str, log: LogState, restore: Logg
 
 
 def write_missing_reports(
-    folder: Path, log: LogState, at: datetime, *, current_run: str
+    folder: Path, log: LogState, at: datetime, *, current_run: str, after_seq: int = 0
 ) -> list[Path]:
     """Write the reports that killed runs never wrote, and return their paths.
 
@@ -115,63 +110,58 @@ def write_missing_reports(
         log: The state of the log.
         at: The time that the pages show as their rendering time.
         current_run: The calling run, which will write its own report.
+        after_seq: Runs that wrote nothing after this line are left out.
 
     Raises:
         LedgerError: A page cannot be written.
     """
     lines = log.lines
-    existing_reports = {anchor.source for anchor in anchors.read_report_anchors(folder)[0]}
-    return [
-        _write_report(folder, run, at, lines[-1].head)
-        for run in history.list_unfinished_runs(lines)
-        if run.id != current_run
-        and get_report_name(run) not in existing_reports
-        and not may_run_be_alive(folder, run.id)
+    killed_runs = [
+        run
+        for run in history.list_unreported_runs(folder, lines, after_seq)
+        if run.id != current_run and not may_run_be_alive(folder, run.id)
     ]
+    return _write_reports(folder, killed_runs, at, lines[-1].head) if killed_runs else []
 
 
-def get_report_name(run: LoggedRun) -> str:
-    """Return the file name of a run's report, from its `run-start` line or else its id."""
-    announced = run.start.fields.get("report") if run.start else None
-    if (
-        isinstance(announced, str)
-        and _REPORT_FILE_NAME.fullmatch(announced)
-        and announced != LOG_PAGE_FILE
-    ):
-        return announced
-    return f"{re.sub(r'[^A-Za-z0-9._-]', '_', run.id)[:120]}.html"
+def _write_reports(folder: Path, runs: list[LoggedRun], at: datetime, head: LogHead) -> list[Path]:
+    """Write the reports of runs, which are in the order of their starts, and return their paths.
 
-
-def _write_report(folder: Path, run: LoggedRun, at: datetime, head: LogHead) -> Path:
-    """Write a run's report and return its path.
-
-    The log is read again, because the run's evidence and the state at its end are not in memory.
+    The log is read again, because a run's evidence and the state at its end are not in memory.
     """
-    full_run, state_at_end = LoggedRun(run.id), LogState()
+    full_runs = {run.id: LoggedRun(run.id) for run in runs}
+    last_seqs = {run.lines[-1].seq for run in runs}
+    paths = []
 
     def add_line(line: LogLine) -> None:
-        if line.run == run.id:
-            full_run.lines.append(line)
-        if line.seq <= run.lines[-1].seq:
-            state_at_end.add_line(line)
+        if full_run := full_runs.get(line.run):
+            full_run.lines += [*expand_compact_line(line, state.checks), strip_compact_line(line)]
+        state.add_line(line)
+        if full_run and line.seq in last_seqs:
+            paths.append(_write_report(folder, full_run, state, at, head))
 
-    # The health run after a killed one must not have to read the whole history.
-    resumed = None if run.end else checkpoint.load_checkpoint(folder)
-    if resumed and resumed[0].last.seq < run.lines[0].seq:
-        chain, state_at_end = resumed
+    resumed = checkpoint.load_checkpoint(folder)
+    if resumed and resumed[0].last.seq < runs[0].lines[0].seq:
+        chain, state = resumed
         chain.read_new_lines(folder, add_line)
     else:
-        for line in expand_compact_lines(read_log_lines(folder)):
+        state = LogState()
+        for line in islice(read_log_lines(folder), max(last_seqs)):
             add_line(line)
-    records, selected = (
-        full_run.records,
-        len(as_list(full_run.start and full_run.start.fields.get("gates"))),
-    )
+    return paths
+
+
+def _write_report(
+    folder: Path, run: LoggedRun, state_at_end: LogState, at: datetime, head: LogHead
+) -> Path:
+    """Write the report of a run whose lines have their evidence, and return its path."""
+    records = run.records
+    selected = len(as_list(run.start and run.start.fields.get("gates")))
     state_at_end.undo_tracker.running_drills = [
         drill for drill in find_running_drills(folder) if drill.run == run.id
     ]
     reason = "it was still running" if may_run_be_alive(folder, run.id) else "it was killed"
-    abort_reason = "" if full_run.end else f"This run had not finished: {reason}"
+    abort_reason = "" if run.end else f"This run had not finished: {reason}"
     cards = run_summary.build_run_cards(
         records, state_at_end, selected_count=selected, abort_reason=abort_reason, run_id=run.id
     )

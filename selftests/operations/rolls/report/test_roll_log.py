@@ -6,7 +6,7 @@ import pytest
 
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state import checkpoint, history
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogReader
 from rke2_acceptance.records.report import console, layout, rolls, run_summary
@@ -37,8 +37,10 @@ def test_each_event_is_logged_once_and_survives_the_checkpoint(tmp_path):
         ledger.append_roll_events(roll.events[:event_count])
     assert [len(line.fields["roll_events"]) for line in ledger.lines()] == [2, 1]
     assert {line.fields["instance"] for line in ledger.lines()} == {roll.id}
-    ledger.save_checkpoint()
-    restored = LogReader(ledger.folder, "").read_from_checkpoint().rolls.find_open()
+    checkpoint.save_checkpoint(ledger.folder, *ledger._read_new_lines())
+    reader = LogReader(ledger.folder, "")
+    restored = reader.read().rolls.find_open()
+    assert reader.resumed_at == ledger.head.seq
     assert restored == roll
     assert restored.facts["snapshot"] == SNAPSHOT
 

@@ -34,6 +34,18 @@ mount-helper:
   repair: Install nfs-common, nfs-utils or nfs-client on every node, or cifs-utils for SMB.
   effects: [harmless]
   source: util-linux/util-linux:libmount/src/context_mount.c
+volume-program-missing:
+  match: ['mountvolume\.\w+ failed.*rpc error.*executable file not found', 'format of disk .*executable file not found']
+  meaning: the storage driver cannot find a program that it needs for this volume, usually the mkfs of its file system
+  repair: Look for the program in the log of the driver's pod on that node. Use an image of the driver that has it, or a StorageClass whose file system and mounter the image supports.
+  effects: [changes-etcd, stops]
+  source: ceph/ceph-csi#87
+file-system-rejected:
+  match: ['wrong fs type, bad option, bad superblock on /dev/', 'mount failed: .*unknown filesystem type']
+  meaning: the node's kernel refuses the volume's file system, because it does not support its type, a feature or a mount option, or because the file system is damaged
+  repair: Read `dmesg` on the pod's node, which gives the reason. Unknown features need a newer kernel, or new volumes that are formatted without them. Also check the volume's fsType and mountOptions. Do not format a volume that has data.
+  effects: [changes-etcd]
+  source: ceph/ceph-csi#966
 iscsi-missing:
   match: ['make sure you have iscsiadm']
   meaning: Longhorn cannot use iSCSI on the node

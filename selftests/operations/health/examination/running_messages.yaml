@@ -56,6 +56,8 @@ rancher-unreachable: 'ERROR: https://rancher.example/ping is not accessible (Fai
 rancher-ca: 'ERROR: Configured cacerts checksum (a) does not match given --ca-checksum (b)'
 multipath: 'mount: /dev/longhorn/pvc-1 already mounted or mount point busy.'
 mount-helper: bad option; you might need a /sbin/mount.<type> helper program.
+volume-program-missing: 'MountVolume.SetUp failed for volume "pvc-1" : rpc error: code = Unknown desc = executable file not found in $PATH'
+file-system-rejected: 'mount: /mnt: wrong fs type, bad option, bad superblock on /dev/rbd11, missing codepage or helper program, or other error.'
 iscsi-missing: Failed environment check, please make sure you have iscsiadm/open-iscsi installed
 csi-driver-unregistered: driver name a not found in the list of registered CSI drivers
 volume-attached-elsewhere: Multi-Attach error for volume "a" Volume is already exclusively attached to one node

@@ -63,6 +63,24 @@ def test_a_specific_error_outranks_timeouts_and_retries(message, cause):
     assert find_best_line(TIMEOUT, message, RETRY).cause.name == f"ceph-{cause}"
 
 
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        ("executable file not found in $PATH", "volume-program-missing"),
+        ("mount: wrong fs type, bad option, bad superblock on /dev/rbd1", "file-system-rejected"),
+        ("mount failed: exit status 32: unknown filesystem type 'xfs'", "file-system-rejected"),
+    ],
+)
+def test_a_failure_to_format_or_mount_a_mapped_image_has_a_cause(error, cause):
+    message = f"MountVolume.MountDevice failed: rpc error: code = Internal desc = {error}"
+    assert find_best_line(TIMEOUT, message, RETRY).cause.name == cause
+
+
+def test_a_missing_command_of_a_container_is_not_blamed_on_the_driver():
+    line = find_best_line('rpc error: desc = exec: "app": executable file not found in $PATH')
+    assert line.cause is None or line.cause.name != "volume-program-missing"
+
+
 def test_a_timeout_is_quoted_before_its_retries():
     line = find_best_line(RETRY, TIMEOUT, RETRY)
     assert line.cause.name == "ceph-hang"

@@ -20,8 +20,7 @@ Gates, drills and checks import these names from `rke2_acceptance.api`, which st
 release to release. **Every other module is internal** and may change.
 `pytest --lab --fixtures` describes the fixtures.
 
-Some classes have members that mainly the suite itself uses. This page only names those members,
-and the docstrings in the source describe them.
+This page leaves out the members that mainly the suite itself uses. `help()` describes those too.
 """
 SECTIONS = {
     "Declaring gates and checks": (
@@ -141,7 +140,8 @@ def _describe(name: str) -> str:
 
 def _render_members(cls: type) -> Iterator[str]:
     """Yield the paragraphs about a class's members, without those that a described base has."""
-    bases = [base for base in cls.__mro__[1:] if base.__name__ in list_described_names()]
+    described_classes = [getattr(api, name) for name in list_described_names()]
+    bases = [base for base in cls.__mro__[1:] if base in described_classes]
     inherited = bases[0].__mro__ if bases else ()
     members = {}
     for owner in reversed(cls.__mro__):
@@ -151,8 +151,6 @@ def _render_members(cls: type) -> Iterator[str]:
     if bases:
         yield f"It extends [`{bases[0].__name__}`](#{bases[0].__name__.lower()})."
     yield "\n".join(members[name] for name in described)
-    if others := [name for name in members if name not in described and name[0] != "_"]:
-        yield f"Other members: {_format_names(others)}."
 
 
 def list_members(cls: type) -> Iterator[tuple[str, str]]:

@@ -76,8 +76,7 @@ _LARGER_UNITS = {
     "100000000 bytes": "100 MB",
 }
 _PROSE_FORMS = {
-    r"^It fails, but only warns about": "This is a warning instead of a failure for",
-    r"^It fails, but only warns": "This is a warning instead of a failure",
+    r"^It fails, but only warns": "The check only warns",
     r"^It (warns|fails) after (\d+ minutes)\.": r"The check \1 once this has lasted \2.",
     r"^It (warns|fails|only warns|is UNKNOWN)": r"The check \1",
     r", it (warns|only warns)": r", the check \1",

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from docs.scripts.markdown import format_table
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.procedures.gates import (
     Gate,
     GateScope,
@@ -44,8 +45,7 @@ cluster has only the phases C, D2 and W, with these differences:
 
 - You can run the phases in any order, without [adopting](runbook/adopting.md) earlier phases.
 - Selecting a drill also runs its read-only prerequisites: C.1 to C.4 before C.5 or C.6, and
-  D2.nodes and D2.coredns before W-1 or W-2. If you select a drill by the path of its test, you must
-  select the prerequisites yourself.
+  D2.nodes and D2.coredns before W-1 or W-2.
 - C.3 runs only on the servers that have an API server.
 - A drill that is not safe on your cluster is left out. For example, C.6 never stops a cluster's
   only server.
@@ -56,8 +56,7 @@ The gates run in the order of this page. A gate is BLOCKED until its prerequisit
 passed, in the same run or in an earlier run. `--with-prerequisites` adds the prerequisites to the
 run, except for drills. Once the agents have joined, phase 0 is no longer a prerequisite.
 
-The runbook calls a server a *control plane*, and an agent a *worker*. The tables use the
-runbook's words. `cp01` is the first server, and the *VIP* is the API's virtual IP address.
+The tables use the [runbook's words](glossary.md), and `cp01` is the first server.
 
 | Mark | Meaning |
 |---|---|
@@ -87,13 +86,11 @@ An [upgrade](upgrades.md) and a [maintenance](maintenance.md) have the same four
 "Kinds" limits a gate to upgrades or to some kinds of maintenance. A gate that does not apply to a
 node, such as `node.etcd` on an agent, is left out.
 
-The *target* is the RKE2 version to which you upgrade. The *baseline* is the state of the cluster
-that the step `before` records. A node is *reserved* once the step `next` has allowed you to change
-it. A *Plan* is an object of system-upgrade-controller, and the *release label* is the node label
-that lets a Plan upgrade a node.
+The *target* is the RKE2 version to which you upgrade, and the *release label* is the node label
+that lets a Plan upgrade a node. The [glossary](glossary.md) has the other terms.
 
-If a gate is marked **acceptable**, you can continue despite its failure, for example with
-`--accept='before.snapshot-copy: copies go to tape'`.
+If a gate is marked **acceptable**, you can
+[continue despite its failure](upgrades.md#accepting-a-known-failure).
 
 The tables omit two gates of each step. `STEP.state` checks that the roll's stored state is
 readable, belongs to this cluster, and allows the step now. `STEP.record` appears only if the step
@@ -147,10 +144,12 @@ def _render_phase(phase: Phase) -> Iterator[str]:
     if prerequisites := list_phase_prerequisites(phase):
         gate_ids = _format_gate_ids([gate.id for gate in prerequisites])
         sentences.append(f"This phase is BLOCKED until you have passed {gate_ids}.")
-    if parts := select_procedure().step_requirements.get(phase):
+    # The introduction says which phases need `runbook-site`.
+    if parts := set(select_procedure().step_requirements.get(phase, ())) - {Part.RUNBOOK_SITE}:
         names = " and ".join(f"`{part}`" for part in sorted(parts))
         sentences.append(f"The phase applies only to a cluster whose parts include {names}.")
-    yield " ".join(sentences) + "\n"
+    if sentences:
+        yield " ".join(sentences) + "\n"
     if phase in _PHASE_NOTES:
         yield _PHASE_NOTES[phase]
     rows = [

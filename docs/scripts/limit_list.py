@@ -5,8 +5,11 @@ import re
 from dataclasses import fields
 from pathlib import Path
 
+from docs.scripts.finding_list import format_anchor
 from docs.scripts.markdown import format_table
+from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.common.findings.catalog import load_catalog
 
 TARGET = Path(__file__).parents[1] / "limits.md"
 _PAGE_HEADER = """\
@@ -24,7 +27,7 @@ limits: {command: 30}
 Times are in seconds, unless the key's name has another unit. If a default comes from the
 [runbook or its handbook](runbook/phases.md), its row names the section. IDs such as C.6 name
 [gates](gates.md), and "health" means the [health checks](health.md). The [glossary](glossary.md)
-explains the other terms.
+explains the other terms. A threshold of health links to the findings that explain it.
 """
 _SECTIONS = {
     "connect": "Connections and commands",
@@ -40,6 +43,8 @@ _SECTIONS = {
     "pod_addresses_used_percent": "Health of Cilium and Argo CD",
 }
 """The title of each section, by the limit with which it starts."""
+_MAX_LINKS = 3
+"""A limit that more findings share is easier to understand from its own description."""
 _RUNBOOK_DEFAULT = re.compile(r"^((?:Runbook|Handbook)[^:]*): (.*)")
 
 
@@ -50,13 +55,28 @@ def render() -> str:
     sections: dict[str, list[tuple[str, str, str]]] = {}
     for limit in sorted(fields(Limits), key=lambda field: field.kw_only is True):
         if limit.name in _SECTIONS:
-            rows = sections.setdefault(_SECTIONS[limit.name], [])
+            title = _SECTIONS[limit.name]
+            rows = sections.setdefault(title, [])
         default = str(limit.default).removesuffix(".0")
-        rows.append((f"`{limit.name}`", default, _format_meaning(docstrings[limit.name])))
+        meaning = _format_meaning(docstrings[limit.name])
+        links = _list_finding_links(limit.name)
+        if title.startswith("Health") and 0 < len(links) <= _MAX_LINKS:
+            meaning = f"See {', '.join(links)}."
+        rows.append((f"`{limit.name}`", default, meaning))
     blocks = [_PAGE_HEADER]
     for title, rows in sections.items():
         blocks += [f"## {title}\n", format_table(("Key", "Default", "Meaning"), rows)]
     return "\n".join(blocks)
+
+
+def _list_finding_links(name: str) -> list[str]:
+    """Return a link to each finding of health whose description states the limit."""
+    return [
+        f"[`{code}`](findings.md{format_anchor(check)})"
+        for check in CHECKS
+        for code in check.codes
+        if name in load_catalog()[code].limit_names
+    ]
 
 
 def _format_meaning(docstring: str) -> str:

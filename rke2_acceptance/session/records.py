@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, cast
 
-from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -22,7 +22,7 @@ from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.records.applylog import evidence
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.health import compact
-from rke2_acceptance.records.applylog.health.results import LEFT_OUT, is_left_out
+from rke2_acceptance.records.applylog.health.results import LEFT_OUT, LEFT_OUT_CODES, is_left_out
 from rke2_acceptance.records.applylog.record import (
     API_ONLY_FIELD,
     GateRecord,
@@ -59,12 +59,12 @@ def _build_gate_record(
     title = attempt.gate.title
     if cluster.is_api_only:
         facts = facts | {API_ONLY_FIELD: True}
+    reasons: dict[str, Any] = dict(dict_or_empty(facts.get(LEFT_OUT)))
+    if codes := {portion: Reason(reason).code for portion, reason in reasons.items()}:
+        facts = facts | {LEFT_OUT_CODES: codes}
     if check := find_check(attempt.gate.id):
         portions = list(check.list_unreachable_portions(cluster.access))
-        reasons = dict_or_empty(facts.get(LEFT_OUT))
-        portions += (
-            name for name, reason in reasons.items() if str(reason).startswith(NOT_CHECKED)
-        )
+        portions += (name for name, code in codes.items() if code == ReasonCode.NOT_CHECKED)
         # The title is the claim of the whole check, which this run has verified only in part.
         if portions:
             title = f"{check.partial_claim or title} Not checked: {' and '.join(portions)}."

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final, Self, TypeAlias
 
 IpAddress: TypeAlias = IPv4Address | IPv6Address
 HostAddress: TypeAlias = IpAddress | str
@@ -22,18 +22,41 @@ class Access(IntEnum):
     HOSTS = 3
 
 
+class ReasonCode(StrEnum):
+    """Why a check or a portion of it was left out. The values are stored in the log."""
+
+    NO_ACCESS = "no-access"
+    """It needs SSH or `nodes/proxy`, which this run does not have."""
+    NOT_CHECKED = "not-checked"
+    """Its request was refused, was answered by a proxy, or could not be made."""
+    UNTESTED_PATHS = "untested-paths"
+    OTHER = "other"
+
+
+class Reason(str):  # noqa: SLOT000
+    """The text that says why something was left out, with the code that the suite acts on."""
+
+    code: str
+
+    def __new__(cls, text: str, code: str = "") -> Self:
+        """Create a reason. Without a code, it keeps that of the text, or else has `OTHER`."""
+        reason = super().__new__(cls, text)
+        reason.code = str(code or (text.code if isinstance(text, Reason) else ReasonCode.OTHER))
+        return reason
+
+
+OUT_OF_REACH: Final = frozenset({ReasonCode.NO_ACCESS, ReasonCode.NOT_CHECKED})
+"""The codes of the portions that the cluster may well have, but that the run could not reach."""
 MISSING_ACCESS: Final = {
     Access.PROXY: f"{API_ONLY}, and this user may not use nodes/proxy",
     Access.HOSTS: f"{API_ONLY}, and this needs SSH",
 }
-"""The reason for leaving out what needs this access. Logs store it, so it must not change."""
 NOT_CHECKED: Final = "not checked, because "
-"""The start of the reason for a portion whose request was refused or answered by a proxy."""
 
 
-def is_lack_of_access(reason: str) -> bool:
-    """Return whether a portion was left out because the run could not reach it."""
-    return reason in MISSING_ACCESS.values() or reason.startswith(NOT_CHECKED)
+def not_checked_because(obstacle: str) -> Reason:
+    """Return the reason for a portion that the run has tried to check in vain."""
+    return Reason(f"{NOT_CHECKED}{obstacle}", ReasonCode.NOT_CHECKED)
 
 
 @dataclass(frozen=True, slots=True)

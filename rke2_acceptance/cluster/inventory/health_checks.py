@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.inventory.access import MISSING_ACCESS, Access
+from rke2_acceptance.cluster.inventory.access import MISSING_ACCESS, Access, Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.findings.catalog import list_codes
 
@@ -44,7 +44,7 @@ class Check(NamedTuple):
         """Return the portions that need more access than this, each with the reason."""
         portions = {Access.HOSTS: self.host_portion, Access.PROXY: self.proxy_portion}
         return {
-            portion: MISSING_ACCESS[needed]
+            portion: Reason(MISSING_ACCESS[needed], ReasonCode.NO_ACCESS)
             for needed, portion in portions.items()
             if portion and access < needed
         }
@@ -170,7 +170,7 @@ def find_check(id_or_name: str) -> Check | None:
 def explain_missing_part(cluster: Cluster, parts: Iterable[Part]) -> str:
     """Return a sentence about the first part that the cluster lacks, or "" if it has them all."""
     missing = next((part for part in parts if not cluster.has(part)), None)
-    return f"this cluster has no {missing.description}" if missing else ""
+    return missing.absence if missing else ""
 
 
 def explain_left_out(cluster: Cluster, check_id: str) -> str:
@@ -187,7 +187,9 @@ def explain_left_out(cluster: Cluster, check_id: str) -> str:
 def explain_missing_access(cluster: Cluster, check_id: str) -> str:
     """Return why this run cannot read what the check needs, or "" if it can."""
     check = find_check(check_id)
-    return MISSING_ACCESS[check.access] if check and cluster.access < check.access else ""
+    if check and cluster.access < check.access:
+        return Reason(MISSING_ACCESS[check.access], ReasonCode.NO_ACCESS)
+    return ""
 
 
 def are_all_health_checks(keys: Iterable[str]) -> bool:

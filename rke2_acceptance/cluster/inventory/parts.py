@@ -39,6 +39,11 @@ class Part(StrEnum):
     METRICS_SERVER = "metrics-server"
 
     @property
+    def absence(self) -> str:
+        """Return the reason for leaving out what needs this part."""
+        return f"this cluster has no {self.description}"
+
+    @property
     def description(self) -> str:
         """Return the words that complete the sentence "This cluster has no ..."."""
         return _DESCRIPTIONS[self]

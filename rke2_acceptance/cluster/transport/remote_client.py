@@ -12,6 +12,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX, EXIT_STATUS_MARKER
 from rke2_acceptance.cluster.queries.requests import (
     KUBERNETES,
@@ -117,7 +118,7 @@ def _split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dic
     for slow in requests[len(finished) :][:1]:
         assert isinstance(result.request, HostCommand)
         problem = f"timed out after {format_timeout(result.request.limit)}"
-        reason = build_command_error(slow, problem).finding
+        reason = build_command_error(slow, problem).finding.copy_with(shows=FindingCode.TIMED_OUT)
         # A host on which nothing finishes would make each of the other commands wait again.
         for request in [slow] if finished else requests:
             results[request] = NoResponse(request, reason, result.at, result.seconds)

@@ -22,7 +22,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
-from rke2_acceptance.components.etcd.status import EtcdStatus, MemberState
+from rke2_acceptance.components.etcd.status import MEMBER_ID_PREFIX, EtcdStatus, MemberState
 from rke2_acceptance.components.nodes.listeners import ETCD_METRICS_PORT, Listeners
 
 if TYPE_CHECKING:
@@ -134,7 +134,7 @@ class EtcdMembers(Observer):
         """Return the servers to whose members this one is not connected."""
         connections = yield from self.peer_connections.subquery(node)
         return sorted(
-            re.sub(r"-[0-9a-f]{8}$", "", peer.name) or f"ID {peer.id:x}"
+            re.sub(r"-[0-9a-f]{8}$", "", peer.name) or f"{MEMBER_ID_PREFIX}{peer.id:x}"
             for peer, is_connected in connections.items()
             if not is_connected
         )
@@ -186,7 +186,9 @@ class EtcdMembers(Observer):
         statuses = {status.member_id: status for status in view.statuses}
         members = []
         for member in listing.members:
-            name = next(iter(find_member_nodes(member, self.cluster)), f"ID {member.id:x}")
+            name = next(
+                iter(find_member_nodes(member, self.cluster)), f"{MEMBER_ID_PREFIX}{member.id:x}"
+            )
             if status := statuses.get(member.id):
                 state = view.build_member_state(status, name)
             else:

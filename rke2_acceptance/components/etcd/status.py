@@ -49,6 +49,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.kube.nodes import NodeList
 
+MEMBER_ID_PREFIX = "ID "
+"""Starts the name of a member that belongs to no known server."""
 MAX_RAFT_LAG_ENTRIES: Final = 10
 """How many Raft entries a member may lag behind the leader.
 
@@ -275,7 +277,7 @@ def check_member(
 ) -> Iterator[Finding]:
     """Yield a finding for each reason why the member is not a healthy voter."""
     subject = f"etcd on {member.node}"
-    server = "" if member.node.startswith("ID ") else member.node
+    server = "" if member.node.startswith(MEMBER_ID_PREFIX) else member.node
     build_finding = partial(build_etcd_finding, where=server, details=details)
     if member.is_learner:
         yield build_finding(f"{subject} is a learner", expected="expected a voter")

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
-from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.kube.objects import (
@@ -98,7 +98,7 @@ def leave_out_if_forbidden(
     if is_required or not is_forbidden(result):
         return False
     verb = "get" if resource.startswith("/") else "list"
-    ctx.leave_out(portion, f"{NOT_CHECKED}the kubeconfig's user may not {verb} {resource}")
+    ctx.leave_out(portion, not_checked_because(f"the kubeconfig's user may not {verb} {resource}"))
     return True
 
 
@@ -109,7 +109,9 @@ def leave_out_if_not_forwarded(ctx: HealthContext, result: Result, portion: str)
     )
     if is_from_proxy:
         path = cast("KubeGet", result.request).path
-        ctx.leave_out(portion, f"{NOT_CHECKED}a proxy such as Rancher does not forward {path}")
+        ctx.leave_out(
+            portion, not_checked_because(f"a proxy such as Rancher does not forward {path}")
+        )
     return is_from_proxy
 
 

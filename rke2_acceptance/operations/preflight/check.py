@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import collect_findings, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
@@ -139,7 +140,8 @@ class Preflight:
         findings += self._check_pod_range(checked)
         findings += self._check_interfaces(checked)
         if self._joins_unnamed_cluster:
-            self._leave_out("the paths to the cluster's other nodes", _ADD_SSH)
+            untested = Reason(_ADD_SSH, ReasonCode.UNTESTED_PATHS)
+            self._leave_out("the paths to the cluster's other nodes", untested)
         findings = self._add_path_findings(findings)
         for (portion, reason), names in self._unchecked.items():
             self._leave_out(f"{portion} for {format_first_names(names, 6)}", reason)
@@ -153,12 +155,15 @@ class Preflight:
         """Record that a portion was not checked for one host. Hosts share a line if they can."""
         self._unchecked.setdefault((portion, reason), []).append(name)
 
+    def _skip_paths(self, name: str, reason: str, portion: str = "the paths") -> None:
+        """Record that paths of one host were not tested, which the run's last line names."""
+        self._skip(portion, name, Reason(reason, ReasonCode.UNTESTED_PATHS))
+
     def _skip_unknown(self, name: str, findings: Iterable[Finding]) -> Iterator[Finding]:
         """Yield the findings, except those of rules that lack a fact, which are not checked."""
         for finding in findings:
             if finding.level is Level.UNKNOWN:
-                reason = finding.observed.rpartition(" was not checked: ")[2]
-                self._skip(f"the rule `{finding.code}`", name, reason)
+                self._skip(f"the rule `{finding.code}`", name, finding.observed)
             else:
                 yield finding
 
@@ -172,7 +177,7 @@ class Preflight:
                 for finding in list_findings(result):
                     yield _locate(advise_on_rebuilt_host(self._ctx.cluster, name, finding), name)
             elif isinstance(result, Unknown):
-                self._skip("the paths", name, "this peer could not be read")
+                self._skip_paths(name, "this peer could not be read")
 
     def _use_running_api_server(self) -> None:
         """Point the client at a running API server, if the hosts are known only by SSH aliases."""
@@ -391,9 +396,9 @@ class Preflight:
         machines = []
         for machine in self._machines:
             if machine.address is None:
-                self._skip("the paths", machine.name, "the address is not known")
+                self._skip_paths(machine.name, "the address is not known")
             elif self._address_owners[machine.name][1:]:
-                self._skip("the paths", machine.name, "another host has the same address")
+                self._skip_paths(machine.name, "another host has the same address")
             elif machine.identity.get("bash"):
                 machines.append(machine)
             elif machine.is_checked:
@@ -404,7 +409,7 @@ class Preflight:
                 )
                 findings = [*findings, _locate(finding, machine.name)]
             else:
-                self._skip("the paths", machine.name, "bash is not installed")
+                self._skip_paths(machine.name, "bash is not installed")
         if not machines[1:]:
             return findings
         hosts = [build_path_host(machine) for machine in machines]
@@ -412,9 +417,9 @@ class Preflight:
         is_dual_stack = server is not None and len(get_items(server.settings, "cluster-cidr")) > 1
         for machine, host in zip(machines, hosts, strict=True):
             if is_dual_stack or get_items(machine.settings, "node-ip")[1:]:
-                self._skip("the paths of the second address", machine.name, _ONE_ADDRESS)
+                self._skip_paths(machine.name, _ONE_ADDRESS, "the paths of the second address")
             for portion, reason in list_untested_addresses(machine, host):
-                self._skip(portion, machine.name, reason)
+                self._skip_paths(machine.name, reason, portion)
         report = check_paths(self._ctx, hosts, doubt_other_interface(self._pod_network, machines))
         self._ctx.facts.update(
             paths=report.tested_count,
@@ -424,7 +429,7 @@ class Preflight:
             path_results=serialize_paths(report, hosts),
         )
         for portion, reason in report.not_tested:
-            self._leave_out(portion, reason)
+            self._leave_out(portion, Reason(reason, ReasonCode.UNTESTED_PATHS))
         return [*link_to_blocked_paths(findings, report, machines, hosts), *report.findings]
 
     def _choose_cni(self, server: Machine | None) -> tuple[Cni, bool]:

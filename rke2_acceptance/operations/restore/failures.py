@@ -35,7 +35,10 @@ _RELEASING_STEPS: Final = frozenset({"cancel", "undo", "reinstall", "finish"})
 
 
 def describe_failure(
-    attempt: Attempt, failure: CommandFailure, members: Collection[str] = ()
+    attempt: Attempt,
+    failure: CommandFailure,
+    members: Collection[str] = (),
+    connected: Collection[str] = (),
 ) -> Finding:
     """Return the finding about a command that is due again because it has failed.
 
@@ -43,10 +46,11 @@ def describe_failure(
         attempt: The restore.
         failure: The command and its errors.
         members: The servers that the restored etcd lists, which must not be powered off.
+        connected: The agents whose registration address answers them.
     """
     message = failure.message or f"exit status {failure.status}"
     way_around = _find_way_around(attempt, failure, members)
-    if failure.step == "restart-again" and "registration address" in message:
+    if failure.step == "restart-again" and failure.node not in connected:
         way_around = (
             "if that server is gone, name a running one as `server` in the settings of "
             f"{failure.node}, and run `rke2-acceptance restore next` again\n{way_around}"

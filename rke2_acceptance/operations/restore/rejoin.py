@@ -277,7 +277,9 @@ class Rejoin:
             state
             for state in agents
             if not any(self._check_agent(state))
-            and (may_redirect or state.is_unit_stopped or self._reaches_own_server(state))
+            and (
+                may_redirect or state.is_unit_stopped or self.observation.reaches_own_server(state)
+            )
             and (may_retry or not any(map(self.has_failed, commands[state.name])))
         ]
         earlier = [state.unit_state for state in self.started if not state.is_server]
@@ -294,14 +296,10 @@ class Rejoin:
             ready = [min(ready, key=lambda state: state.unit_state != "active")]
             title = f"Restart RKE2 on the first agent, {ready[0].name}"
             note = "Its pods keep running."
-        if not all(map(self._reaches_own_server, ready)):
+        if not all(map(self.observation.reaches_own_server, ready)):
             note += f" Where `server` does not answer, it is {self.first.name} until the end."
         selected = tuple(command for state in ready for command in commands[state.name])
         return Action(title, selected, note.strip()) if selected else None
-
-    def _reaches_own_server(self, agent: NodeState) -> bool:
-        """Return whether the registration address in the agent's settings answers it."""
-        return agent.settings.server_url in self.observation.registration.get(agent.name, ())
 
     def _check_agent(self, agent: NodeState) -> Iterator[Finding]:
         """Yield a finding for each reason why the agent would not come back from a restart."""
@@ -319,7 +317,7 @@ class Rejoin:
         name = agent.name
         commands = settings.list_corrections(self.cluster, self.attempt, agent)
         url = agent.settings.server_url
-        if not self._reaches_own_server(agent):
+        if not self.observation.reaches_own_server(agent):
             commands.append(NodeCommand(name, "set-server"))
             url = scripts.get_join_url(self.cluster, self.attempt, agent.node)
         if agent.record.id != self.attempt.id or "enrolled" in agent.markers:
@@ -342,7 +340,8 @@ class Rejoin:
             command
             for state in stale
             for command in [restarts.build_agent_restart(self.attempt, state)]
-            if may_retry or (self._reaches_own_server(state) and not self.has_failed(command))
+            if may_retry
+            or (self.observation.reaches_own_server(state) and not self.has_failed(command))
         )
         if not commands:
             return None

@@ -29,7 +29,7 @@ from rke2_acceptance.operations.restore.lost_pods import describe_lost_pods
 from rke2_acceptance.operations.restore.rolls import find_latest_upgrade
 from rke2_acceptance.operations.restore.sources import SnapshotFinder, SnapshotSource
 from rke2_acceptance.operations.restore.survivors import list_servers_with_quorum, list_survivors
-from rke2_acceptance.operations.roll_checks.snapshots import WORKSTATION
+from rke2_acceptance.operations.roll_checks.snapshots import get_copy_location
 from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
 
 if TYPE_CHECKING:
@@ -132,8 +132,8 @@ def _get_roll_snapshot(ctx: RestoreContext) -> str:
         hint = Fix("name a snapshot from before the upgrade with --snapshot=FILE")
         require_no_findings((Finding("no upgrade with a verified snapshot is known", hint=hint),))
     ctx.run.roll_digest = str(saved["sha256"])
-    copy, _, host = str(saved.get("copy")).rpartition(" on ")
-    return copy if host == WORKSTATION else str(saved["path"])
+    copy = get_copy_location(saved)
+    return copy.path if copy and not (copy.host or copy.is_in_s3) else str(saved["path"])
 
 
 def _describe_missing_file(

@@ -330,6 +330,10 @@ class Observation:
         """Return what each server has kept of each restore."""
         return [entry for state in self.servers for entry in state.history]
 
+    def reaches_own_server(self, agent: NodeState) -> bool:
+        """Return whether the registration address in the agent's settings answers it."""
+        return agent.settings.server_url in self.registration.get(agent.name, ())
+
     def list_unmarked(self, attempt_id: str, *markers: str) -> list[NodeState]:
         """Return the nodes that have none of these markers of the attempt."""
         return [

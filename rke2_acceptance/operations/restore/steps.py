@@ -278,7 +278,9 @@ def _show_action(ctx: RestoreContext, action: Action) -> None:
     ctx.show("nodes", [format_first_names(names, _MAX_NAMES)])
     failed = formatter.list_failures(action, ctx.attempt)
     protected = members.list_member_nodes(ctx.attempt, ctx.observation)
-    findings = [failures.describe_failure(ctx.attempt, failure, protected) for failure in failed]
+    states = ctx.observation.nodes.values()
+    connected = [state.name for state in states if ctx.observation.reaches_own_server(state)]
+    findings = [failures.describe_failure(ctx.attempt, row, protected, connected) for row in failed]
     if any(failure.count > 1 for failure in failed):
         ctx.show("retry", ["once the cause is removed, on this workstation:", line])
         ctx.require(findings)

@@ -7,7 +7,12 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
-from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.access import (
+    NOT_CHECKED,
+    Reason,
+    ReasonCode,
+    not_checked_because,
+)
 from rke2_acceptance.cluster.inventory.health_checks import explain_left_out
 from rke2_acceptance.cluster.queries.context import VALUES, Context
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level, Urgency, get_level
@@ -109,7 +114,7 @@ class RollContext(Context):
         It is not a warning, so that a role which was enough stays enough when a release adds a
         request. The run's last line names it.
         """
-        self.facts.setdefault(LEFT_OUT, {})[portion] = f"{NOT_CHECKED}{reason}"
+        self.facts.setdefault(LEFT_OUT, {})[portion] = not_checked_because(reason)
         if portion:
             self.note(f"Not checked: {portion}, because {reason}.")
 
@@ -163,7 +168,7 @@ class RollContext(Context):
             ctx = replace(ctx, skipped=self.state.skipped, changed=changed)
             findings += registry.run_health_check(ctx, node)
             for portion, reason in ctx.facts.get(LEFT_OUT, {}).items():
-                if reason.startswith(NOT_CHECKED):
+                if Reason(reason).code == ReasonCode.NOT_CHECKED:
                     self.leave_unchecked(portion, reason.removeprefix(NOT_CHECKED))
             if check_id == "H8":
                 consistency_facts = ctx.facts

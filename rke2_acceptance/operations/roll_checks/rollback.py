@@ -13,7 +13,11 @@ from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.etcd.snapshots import Snapshots
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.operations.roll_checks.disruption import may_be_broken
-from rke2_acceptance.operations.roll_checks.snapshots import WORKSTATION, read_local_file
+from rke2_acceptance.operations.roll_checks.snapshots import (
+    Location,
+    get_copy_location,
+    read_local_file,
+)
 
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.query import Query
@@ -32,8 +36,8 @@ def check_snapshot_kept(roll: RollContext) -> Query[Findings]:
     # Nothing may prevent the repair of a node, which may even be the one with the snapshot.
     if not saved or may_be_broken(roll):
         return ()
-    original = f"{saved['path']} on {saved['node']}"
-    copy = saved.get("copy")
+    original = Location(saved["node"], saved["path"])
+    copy = get_copy_location(saved)
     results = yield [
         or_unknown(_check_location(roll, "the roll's snapshot", original, copy)),
         *(
@@ -43,26 +47,26 @@ def check_snapshot_kept(roll: RollContext) -> Query[Findings]:
         ),
     ]
     locations = zip(filter(None, (original, copy)), results, strict=True)
-    if unchanged := " and ".join(location for location, result in locations if result == ()):
+    if unchanged := " and ".join(str(place) for place, result in locations if result == ()):
         observed = f"The snapshot with the SHA-256 {saved['sha256']} is still at {unchanged}."
         roll.record_observed(observed, "next.rollback")
     return roll.combine_results(results)
 
 
 def _check_location(
-    roll: RollContext, subject: str, location: str, other: str | None
+    roll: RollContext, subject: str, location: Location, other: Location | None
 ) -> Query[Findings]:
-    """Return a finding unless the file at `PATH on HOST`, or in S3, is the verified one."""
+    """Return a finding unless the file at this location is the verified one."""
     saved = roll.state.facts["snapshot"]
-    path, _, host = location.rpartition(" on ")
+    host, path = location
     hosts = {roll.cluster.admin_host, *(node.name for node in roll.cluster.nodes)}
-    if location.startswith("s3://"):
+    if location.is_in_s3:
         listed = yield roll.query(Snapshots).via_api.subquery()
-        is_listed = any(item.location == location and not item.defect for item in listed)
+        is_listed = any(item.location == path and not item.defect for item in listed)
         problem = "" if is_listed else "is no longer listed"
-    elif host in hosts or (host == WORKSTATION and Path(path).parent.is_dir()):
+    elif host in hosts or (host is None and Path(path).parent.is_dir()):
         file: SnapshotFile | None
-        if host == WORKSTATION:
+        if host is None:
             file = require_known(read_local_file(Path(path)))
         else:
             file = yield roll.query(SnapshotFiles).file_details.subquery(host, path)
@@ -75,7 +79,7 @@ def _check_location(
         return ()
     finding = Finding(
         f"{subject} {problem}",
-        where="snapshot" if location.endswith(f" on {saved['node']}") else "copy",
+        where="snapshot" if host == saved["node"] else "copy",
         details=[sanitize(f"expected {location} with the SHA-256 {saved['sha256']}", 700)],
         hint=Fix(
             sanitize(f"put it back from {other or 'a backup'}", 600)

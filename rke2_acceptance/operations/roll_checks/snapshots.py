@@ -10,7 +10,7 @@ import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.commands import RKE2
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, combine_findings
@@ -36,9 +36,10 @@ from rke2_acceptance.operations.roll_checks.target import read_api_metrics
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
+from rke2_acceptance.records.applylog.legacy_text import parse_copy_location
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.access import Login
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
@@ -56,6 +57,29 @@ _PATH: Final = re.compile(r"/[\w./@+-]*/\w[\w.@+-]*-(?P<taken>\d{10})(?:\.zip)?"
 _SCHEDULED_PREFIX: Final = "etcd-snapshot-"
 
 
+class Location(NamedTuple):
+    """Where a snapshot is. It has no host if it is on the workstation or in S3."""
+
+    host: str | None
+    path: str
+
+    @property
+    def is_in_s3(self) -> bool:
+        """Return whether the path is the URL of an upload."""
+        return self.path.startswith("s3://")
+
+    def __str__(self) -> str:
+        return self.path if self.is_in_s3 else f"{self.path} on {self.host or WORKSTATION}"
+
+
+def get_copy_location(saved: Mapping[str, Any]) -> Location | None:
+    """Return where the copy of a roll's saved snapshot is, or None if it has none."""
+    if not (text := saved.get("copy")):
+        return None
+    # The locations are stored by their text, because release 0.7 updates only the text.
+    return Location(*saved.get("locations", {}).get(text) or parse_copy_location(text))
+
+
 def _list_replaced_nodes(roll: RollContext) -> list[str]:
     """Return the nodes whose disks the roll erases."""
     return list(roll.state.nodes) if roll.state.kind is RollKind.REPLACE else []
@@ -63,7 +87,7 @@ def _list_replaced_nodes(roll: RollContext) -> list[str]:
 
 def _find_copy(
     roll: RollContext, original: SnapshotFile, upload: str | None
-) -> Query[tuple[str | None, Findings]]:
+) -> Query[tuple[Location | None, Findings]]:
     """Return where an identical copy of the snapshot is, or else the reasons why there is none.
 
     A copy may be on the workstation, in S3, on the bastion or, without a bastion, on another node.
@@ -85,10 +109,10 @@ def _find_copy(
     found = [result for result in results if isinstance(result, SnapshotFile)]
     for copy in found:
         if not check_copy_matches(original, copy):
-            return f"{copy.path} on {copy.host}", ()
+            return Location(copy.host if copy.host in hosts else None, copy.path), ()
     if upload:
         roll.note(f"{name} is in S3. Its size there was compared, but not its hash.")
-        return sanitize(upload, _MAX_LOCATION_LENGTH), ()
+        return Location(None, sanitize(upload, _MAX_LOCATION_LENGTH)), ()
     if hosts and not (local and roll.options.get("snapshot_copy")):
         hint = _format_copy_command(roll, original, hosts[0], path)
     elif local:
@@ -261,9 +285,10 @@ def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
     if original is None:
         return snapshot_files.check_snapshot_intact(None, snapshot.node, snapshot.path)
     copy, findings = yield from _find_copy(roll, original, snapshot.upload)
-    roll.facts["copy"] = copy
+    roll.facts["copy"] = str(copy) if copy else None
     if "snapshot" in roll.saved:
-        roll.saved["snapshot"]["copy"] = copy
+        roll.saved["snapshot"]["copy"] = roll.facts["copy"]
+        roll.saved["snapshot"]["locations"] = {str(copy): list(copy)} if copy else {}
     return findings
 
 
@@ -343,8 +368,9 @@ def _has_changed_a_node(roll: RollContext) -> Query[bool]:
 def _get_saved_snapshot(roll: RollContext) -> LocalSnapshot:
     """Return the snapshot that `before` has verified, without asking RKE2, which may be down."""
     saved = roll.state.facts["snapshot"]
-    created, copy = datetime.fromisoformat(saved["created"]), saved.get("copy") or ""
-    upload = copy if copy.startswith("s3://") else None
+    created = datetime.fromisoformat(saved["created"])
+    copy = get_copy_location(saved)
+    upload = copy.path if copy and copy.is_in_s3 else None
     return LocalSnapshot(saved["node"], saved["path"], created, created.timestamp(), upload)
 
 

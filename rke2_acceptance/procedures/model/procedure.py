@@ -46,7 +46,7 @@ def explain_missing_parts(required: frozenset[Part], present: Iterable[Part]) ->
         return None
     if Part.RUNBOOK_SITE in missing:
         return "this cluster was not brought up with the built-in runbook"
-    return f"this cluster has no {next(part for part in Part if part in missing).description}"
+    return next(part for part in Part if part in missing).absence
 
 
 @dataclass(frozen=True, eq=False)

@@ -1,4 +1,4 @@
-"""Finding codes for log lines that were written before findings had a code.
+"""Recovers codes and fields from the logs and rolls of releases that stored only text.
 
 This is the only module that interprets the text of a logged message. The patterns quote earlier
 releases, so they must not change when a message is reworded.
@@ -8,6 +8,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from rke2_acceptance.cluster.inventory.access import ReasonCode
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -45,6 +46,24 @@ _HAZARD_PATTERNS: Final = {
     ),
     Cause.EXPOSED_KEY: "tracked the join token|(token|config) has mode (?![0-7]+00$)",
 }
+
+
+def parse_copy_location(text: str) -> tuple[str | None, str]:
+    """Return the host and the path of a snapshot's copy, from the text of releases up to 0.7."""
+    if text.startswith("s3://"):
+        return None, text
+    path, _, host = text.rpartition(" on ")
+    return None if host == "the workstation" else host, path
+
+
+def infer_reason_code(portion: str, reason: str) -> ReasonCode:
+    """Return why a portion was left out, from the text of releases up to 0.7."""
+    if reason.startswith("API only, and this "):
+        return ReasonCode.NO_ACCESS
+    if reason.startswith("not checked, because "):
+        return ReasonCode.NOT_CHECKED
+    is_path = re.match(r"(the|some) (pod network's )?(paths|tunnel|MTU)\b", portion)
+    return ReasonCode.UNTESTED_PATHS if is_path else ReasonCode.OTHER
 
 
 def list_hazards(record: GateRecord) -> list[str]:

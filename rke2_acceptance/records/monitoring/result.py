@@ -6,7 +6,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from rke2_acceptance.cluster.inventory.access import API_ONLY
+from rke2_acceptance.cluster.inventory.access import API_ONLY, Reason
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.finding_catalog import (
     list_further_steps,
@@ -145,7 +145,9 @@ def build_result(
         ],
         notes=list(notes),
         scope=API_ONLY if api_only else "full",
-        left_out=[LeftOut(key, key, "", reason) for key, reason in reasons.items()]
+        left_out=[
+            LeftOut(key, key, "", str(text), Reason(text).code) for key, text in reasons.items()
+        ]
         if are_gates
         else list_left_out(reasons, filter(None, selected.values())),
     )

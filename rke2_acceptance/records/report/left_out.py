@@ -6,15 +6,18 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rke2_acceptance.cluster.inventory.access import MISSING_ACCESS, is_lack_of_access
+from rke2_acceptance.cluster.inventory.access import OUT_OF_REACH, Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.health.results import LEFT_OUT, WHOLE_CHECK, is_left_out
-from rke2_acceptance.records.applylog.record import dict_or_empty
+from rke2_acceptance.records.applylog.health.results import (
+    WHOLE_CHECK,
+    get_left_out,
+    is_left_out,
+)
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.records.report import layout
 
@@ -103,23 +106,20 @@ class LeftOut(msgspec.Struct):
     name: str
     portion: str
     reason: str
+    code: str = ReasonCode.OTHER.value
 
     @property
     def lacks_access(self) -> bool:
         """Return whether the cluster may well have it, but the run could not reach it."""
-        return is_lack_of_access(self.reason)
+        return self.code in OUT_OF_REACH
 
 
 def list_left_out(reasons: Mapping[str, str], records: Iterable[GateRecord]) -> list[LeftOut]:
     """Return the whole checks that have a reason, and then the portions that the records name."""
-    rows = [(check_id, WHOLE_CHECK, reason) for check_id, reason in reasons.items()]
-    rows += [
-        (record.gate, portion, str(reason))
-        for record in records
-        for portion, reason in dict_or_empty(record.facts.get(LEFT_OUT)).items()
-    ]
+    rows = [(check_id, WHOLE_CHECK, Reason(text)) for check_id, text in reasons.items()]
+    rows += [(record.gate, *entry) for record in records for entry in get_left_out(record).items()]
     return [
-        LeftOut(check_id, owner.name, to_single_line(portion), to_single_line(reason))
+        LeftOut(check_id, owner.name, to_single_line(portion), to_single_line(reason), reason.code)
         for check_id, portion, reason in rows
         if (owner := find_check(check_id) or find_run_kind([check_id]))
     ]
@@ -127,8 +127,8 @@ def list_left_out(reasons: Mapping[str, str], records: Iterable[GateRecord]) -> 
 
 def explain_unmeasured(record: GateRecord) -> str:
     """Return why a check has left all its portions out. A run's lack of SSH is the last resort."""
-    reasons = [str(reason) for reason in dict_or_empty(record.facts.get(LEFT_OUT)).values()]
-    return to_single_line(min(reasons, key=lambda reason: reason in MISSING_ACCESS.values()))
+    reason = min(get_left_out(record).values(), key=lambda text: text.code == ReasonCode.NO_ACCESS)
+    return Reason(to_single_line(reason), reason.code)
 
 
 def format_unchecked(records: Sequence[GateRecord]) -> str:
@@ -142,7 +142,7 @@ def format_unchecked(records: Sequence[GateRecord]) -> str:
         if is_left_out(record):
             names.append(record.gate)
         elif not (find_check(record.gate) or find_run_kind([record.gate])):
-            names += map(to_single_line, dict_or_empty(record.facts.get(LEFT_OUT)))
+            names += map(to_single_line, get_left_out(record))
     return f"Not checked: {', '.join(dict.fromkeys(names))}." if names else ""
 
 
@@ -152,13 +152,9 @@ def summarize_left_out(entries: Sequence[LeftOut], max_width: int) -> list[str]:
     A part whose check failed before it was removed has another reason, so it keeps its own line.
     What needs SSH or `nodes/proxy` is left to the line that says so.
     """
-    entries = [entry for entry in entries if entry.reason not in MISSING_ACCESS.values()]
+    entries = [entry for entry in entries if entry.code != ReasonCode.NO_ACCESS]
     reasons = {entry.reason for entry in entries}
-    absent = {
-        reason: part.description
-        for part in Part
-        if (reason := f"this cluster has no {part.description}") in reasons
-    }
+    absent = {part.absence: part.description for part in Part if part.absence in reasons}
     if len(absent) < 2:
         return format_left_out(entries)
     # Products have the shortest names, and they are what a reader looks for.

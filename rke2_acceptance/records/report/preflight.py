@@ -6,10 +6,11 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.cluster.inventory.access import ReasonCode
 from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.health.results import LEFT_OUT, get_findings
+from rke2_acceptance.records.applylog.health.results import get_findings, get_left_out
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
 
 if TYPE_CHECKING:
@@ -17,8 +18,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.records.applylog.record import GateRecord
 
-_ABOUT_PATHS: Final = re.compile(r"(the|some) (pod network's )?(paths|tunnel|MTU)\b")
-"""Matches the portions that the last line names, and does not just count."""
 _HOST_NAME: Final = re.compile(r"[\w-]+(?:\.[\w-]+)*")
 _STATUSES: Final = ("FAIL", "UNKNOWN", "WARN", "none", "PASS")
 """The statuses of the rows, worst first. A row with `none` was not tested."""
@@ -102,8 +101,8 @@ def describe_passed_preflight(records: list[GateRecord]) -> tuple[str, dict[str,
     if targets := _list_targets(facts, "blocked"):
         blocked = (f"{port} to {format_first_names(names, 6)}" for port, names in targets.items())
         headline = f"nothing failed on {count}. Blocked: {'; '.join(blocked)}."
-    portions = list(map(str, dict_or_empty(facts.get(LEFT_OUT))))
-    if untested := [portion for portion in portions if _ABOUT_PATHS.match(portion)]:
+    portions = get_left_out(records[0])
+    if untested := [name for name in portions if portions[name].code == ReasonCode.UNTESTED_PATHS]:
         headline += f" Not tested: {'; '.join(untested)}."
     if others := len(portions) - len(untested):
         noun = "other part" if untested else "part"

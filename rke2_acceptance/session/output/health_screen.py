@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.access import ReasonCode
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.common.messages.text import format_count, get_terminal_width, shorten
 from rke2_acceptance.operations.health.permissions import MISSING_PERMISSIONS_CAUSE
@@ -127,7 +127,7 @@ def _format_row(record: GateRecord) -> str:
         for group in values.group_measurements(record)
     ]
     entries = list_left_out({}, [record])
-    if portions := [entry.portion for entry in entries if entry.reason.startswith(NOT_CHECKED)]:
+    if portions := [entry.portion for entry in entries if entry.code == ReasonCode.NOT_CHECKED]:
         readings.insert(0, f"not checked: {' and '.join(portions)}")
     while readings[1:] and len(margin + ", ".join(readings)) > get_terminal_width():
         readings.pop()

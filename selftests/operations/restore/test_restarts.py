@@ -202,9 +202,9 @@ def test_a_server_that_only_status_has_seen_counts_although_it_is_destroyed_afte
 
 
 def test_an_agent_whose_server_is_gone_is_told_to_name_another():
-    message = "refused, because the registration address 10.0.0.2/9345 does not answer"
-    failure = SimpleNamespace(node="c", step="restart-again", message=message)
+    failure = SimpleNamespace(node="c", step="restart-again", message="any wording")
     assert "name a running one as `server`" in describe_failure(Attempt(), failure).hint
+    assert "`server`" not in describe_failure(Attempt(), failure, connected=["c"]).hint
 
 
 def test_after_names_the_nodes_that_would_register_at_a_destroyed_server():

@@ -17,6 +17,7 @@ from paramiko.common import cMSG_CHANNEL_CLOSE, cMSG_CHANNEL_REQUEST
 from paramiko.message import Message
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose
 from rke2_acceptance.cluster.queries.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
 from rke2_acceptance.cluster.queries.requests import CommandResult
@@ -388,6 +389,7 @@ class CommandExecution:
                 )
                 problem = f"timed out after {format_timeout(deadline.timeout)}"
                 finding = build_command_error(self.request, problem, progress).finding
+                finding = finding.copy_with(shows=FindingCode.TIMED_OUT)
                 # A slow command on a responsive host must not be reported as an unreachable host.
                 if connection.is_unresponsive:
                     raise TransportError(connection.build_unreachable_finding(finding))

@@ -108,7 +108,7 @@ class Peer:
             return finding
         # A host that is down cannot refuse a connection.
         hint = f"check that sshd on {self.name} listens on port {self.port}, and the firewall"
-        return finding.copy_with(hint=Diagnose(hint))
+        return finding.copy_with(hint=Diagnose(hint), shows=FindingCode.CONNECTION_REFUSED)
 
     @property
     def known_hosts_name(self) -> str:

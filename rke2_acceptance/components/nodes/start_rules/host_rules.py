@@ -111,8 +111,7 @@ def check_host(host: Host, *, has_run: bool) -> list[Finding]:
                 level = highest if finding.level is Level.FAIL else finding.level
                 findings.append(Finding(finding, code=rule.code, level=level, hint=rule.repair))
         except ParseError as error:
-            observed = f"the rule {rule.code} was not checked: {error}"
-            findings.append(Finding(observed, code=rule.code, level=Level.UNKNOWN))
+            findings.append(Finding(str(error), code=rule.code, level=Level.UNKNOWN))
     return findings
 
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.queries.context import Measurement
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
@@ -116,7 +116,7 @@ def _check_installations(ctx: HealthContext, charts: list[HelmChart]) -> Iterato
     """Yield the charts whose Job is stuck, or whose release has failed whatever its Job says."""
     releases = read_releases(ctx, charts)
     if reason := releases.explain_unchecked():
-        ctx.leave_out(RELEASES_PORTION, f"{NOT_CHECKED}{reason}")
+        ctx.leave_out(RELEASES_PORTION, not_checked_because(reason))
     # A release can show a failure even if the Jobs cannot be listed.
     jobs: list[Job] = []
     with suppress(InconclusiveError):

@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
@@ -132,7 +132,7 @@ def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
     reachable = 0
     evicted = group_evicted_pods(ctx)
     if not any(node.is_ready for node in get_nodes(ctx).values()):
-        ctx.leave_out("the kubelets", f"{NOT_CHECKED}no node is Ready")
+        ctx.leave_out("the kubelets", not_checked_because("no node is Ready"))
         return
     for name, result in query_kubelets(ctx, "metrics", ctx.hosts, _KUBELET_SERIES):
         reachable += isinstance(result, HttpResponse) and result.status == 200

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.inventory.access import NOT_CHECKED
+from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.known_causes import get_cause
@@ -35,7 +35,7 @@ def check_server_ports(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a warning for each port of a server to which a node cannot open a new connection."""
 
     def leave_unchecked(portion: str, reason: str) -> None:
-        ctx.leave_out(portion, f"{NOT_CHECKED}{reason}")
+        ctx.leave_out(portion, not_checked_because(reason))
 
     sources = [node for node in ctx.cluster.nodes if ctx.includes(node.name)]
     for finding in drop_unmeasured(ctx.query(ServerPorts).blocked(sources), leave_unchecked):

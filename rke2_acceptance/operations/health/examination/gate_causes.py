@@ -211,7 +211,7 @@ def _add_rke2_cause(
         reason = split_into_findings(host.rke2.reason)[0]
         # A host that refuses the connection is up. If its kubelet reports, only SSH is broken.
         is_reporting = node_object is not None and node_object.ready_status != "Unknown"
-        is_alive = is_reporting and "refused" in reason.observed
+        is_alive = is_reporting and reason.shows == FindingCode.CONNECTION_REFUSED
         if reason.code == FindingCode.SSH_UNREACHABLE and reason.where == name and not is_alive:
             finding = reason.copy_with(code=Cause.UNREACHABLE)
             causes.add(finding, *names, Cause.KEEPALIVED_DOWN.on(name))
@@ -289,7 +289,7 @@ def _describe_unready_api(readyz: Readyz | Unknown | None) -> str:
     """Return the response of an API server that is not ready, or else an empty string."""
     if isinstance(readyz, Unknown):
         # The host has answered other commands, so it is the API server that hangs.
-        is_timeout = "timed out" in split_into_findings(readyz.reason)[0].observed
+        is_timeout = split_into_findings(readyz.reason)[0].shows == FindingCode.TIMED_OUT
         return "no response" if is_timeout else ""
     return "" if readyz is None or readyz.ready or readyz.unauthorized else str(readyz)
 

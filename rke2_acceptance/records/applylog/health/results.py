@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
 
 import msgspec
 
-from rke2_acceptance.cluster.inventory.access import is_lack_of_access
+from rke2_acceptance.cluster.inventory.access import OUT_OF_REACH, Reason
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import VALUES, Measurement
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.records.applylog.legacy_text import infer_reason_code
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
 
 if TYPE_CHECKING:
@@ -29,6 +30,7 @@ UNPARSED: Final = "unparsed"
 """Marks a running check that could not make sense of some response."""
 LEFT_OUT: Final = "left_out"
 """The key in a check's `facts` that gives the reason for each portion that it left out."""
+LEFT_OUT_CODES: Final = "left_out_codes"
 WHOLE_CHECK: Final = ""
 """The portion that stands for a whole check or gate."""
 
@@ -92,10 +94,19 @@ def parse_findings(facts: Mapping[str, Any]) -> list[Finding]:
     ]
 
 
+def get_left_out(record: GateRecord) -> dict[str, Reason]:
+    """Return the reason for each portion that a check or a gate has left out."""
+    codes = dict_or_empty(record.facts.get(LEFT_OUT_CODES))
+    return {
+        portion: Reason(str(text), str(codes.get(portion) or infer_reason_code(portion, str(text))))
+        for portion, text in dict_or_empty(record.facts.get(LEFT_OUT)).items()
+    }
+
+
 def list_unchecked_portions(record: GateRecord) -> frozenset[str]:
     """Return the portions that the cluster may well have, but that the run could not reach."""
-    reasons = dict_or_empty(record.facts.get(LEFT_OUT))
-    return frozenset(name for name, reason in reasons.items() if is_lack_of_access(str(reason)))
+    reasons = get_left_out(record)
+    return frozenset(name for name, reason in reasons.items() if reason.code in OUT_OF_REACH)
 
 
 def is_left_out(record: GateRecord) -> bool:

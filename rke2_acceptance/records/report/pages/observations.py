@@ -14,6 +14,7 @@ from rke2_acceptance.records.applylog.describe import (
     format_result_status,
     format_value,
 )
+from rke2_acceptance.records.applylog.health.results import LEFT_OUT_CODES
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
 from rke2_acceptance.records.report.findings import get_record_findings, unique_nonempty
 from rke2_acceptance.records.report.pages.evidence import partition_evidence
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.records.applylog.record import GateRecord
 
-_DETAIL_FACTS: Final = DRILL_FACTS | {"deviation"}
+_DETAIL_FACTS: Final = DRILL_FACTS | {"deviation", LEFT_OUT_CODES}
 _MAX_LINES: Final = 4
 _MAX_QUOTED_LENGTH: Final = 110
 

@@ -1,6 +1,7 @@
 """A roll starts, goes on and ends only with a recent, intact snapshot that has a copy."""
 
 import hashlib
+import json
 import time
 from dataclasses import replace
 from datetime import timedelta
@@ -12,6 +13,7 @@ import pytest
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile
+from rke2_acceptance.operations.restore import snapshot as restore_snapshot
 from rke2_acceptance.operations.roll_checks import backup, rollback, snapshots
 from selftests.operations.rolls.refusals.answers import assert_check, assert_failure
 from selftests.operations.rolls.test_gate_refusals import (
@@ -201,7 +203,8 @@ def test_no_further_node_goes_unless_the_snapshot_and_its_copy_are_kept(
 )
 def test_a_copy_in_s3_must_still_be_listed(location, defect, expected):
     context = build_context(facts=FACTS)
-    check = rollback._check_location(context, "the copy", "s3://bucket/snapshot", None)
+    copy = snapshots.get_copy_location({"copy": "s3://bucket/snapshot"})
+    check = rollback._check_location(context, "the copy", copy, None)
     assert_check(check, [[SimpleNamespace(location=location, defect=defect)]], expected)
 
 
@@ -309,4 +312,31 @@ def test_a_copy_on_the_workstation_must_keep_its_content(tmp_path, content, expe
     saved = SAVED | {"sha256": hashlib.sha256(b"snapshot").hexdigest()}
     location = f"{tmp_path / NAME} on {snapshots.WORKSTATION}"
     context = build_context(facts={"snapshot": saved})
-    assert_check(rollback._check_location(context, "the copy", location, None), [], expected)
+    copy = snapshots.get_copy_location({"copy": location})
+    assert_check(rollback._check_location(context, "the copy", copy, None), [], expected)
+
+
+def test_a_roll_and_its_rollback_find_the_copy_in_any_wording(tmp_path, monkeypatch):
+    monkeypatch.setattr(snapshots.Location, "__str__", lambda place: f"{place.path} at home")
+    copy = tmp_path / NAME
+    copy.write_bytes(b"snapshot")
+    original = replace(snapshots.read_local_file(copy), host=S1, path=PATH)
+    before = replace(build_context(None), options={"snapshot_copy": tmp_path})
+    before.saved["snapshot"] = dict(SAVED)
+    answers = [build_listing(build_snapshot()), original, ([], [None])]
+    assert_check(snapshots.check_snapshot_copy(before), answers, "")
+    context = build_context(S3, facts=FACTS | json.loads(json.dumps(before.saved)))
+
+    monkeypatch.setattr(restore_snapshot, "find_latest_upgrade", lambda _: context.state)
+    assert restore_snapshot._get_roll_snapshot(MagicMock()) == str(copy)
+
+    copy.unlink()
+    details = SimpleNamespace(subquery=lambda *_: answer_with(INTACT))
+    monkeypatch.setattr(rollback.SnapshotFiles, "file_details", details)
+    findings = run_query(MagicMock(), rollback.check_snapshot_kept(context))
+    assert_failure(findings, "the snapshot's copy no longer exists")
+
+
+def test_a_copy_that_an_older_release_has_recorded_since_is_the_one_that_counts():
+    saved = SAVED | {"locations": {f"/earlier on {S3}": [S3, "/earlier"]}}
+    assert snapshots.get_copy_location(saved) == (S2, f"/copies/{NAME}")

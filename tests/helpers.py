@@ -1,4 +1,4 @@
-"""Everything that the gates with `host` or `kube` use besides `rke2_acceptance.api`.
+"""What the gates share: the types of their fixtures, retries, soft checks and assertions.
 
 These helpers call the package's internal modules, so that the gates need not. When you move edited
 gates to a new release, take this file from that release.
@@ -6,8 +6,13 @@ gates to a new release, take this file from that release.
 
 from __future__ import annotations
 
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from functools import wraps
+from itertools import chain, repeat
+from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec
 
 from rke2_acceptance.api import (
     CheckFailedError,
@@ -28,13 +33,19 @@ from rke2_acceptance.cluster.queries.polling import (
     node_join_policy,
     node_ready_policy,
 )
+from rke2_acceptance.cluster.queries.query import BoundQueryMethod, Observer
 from rke2_acceptance.cluster.transport import lazy_kubernetes
+from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, OPERATOR_LOGS
 from rke2_acceptance.components.nodes.readiness import format_unlisted_node_hint
 from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.components.nodes.units import check_no_crash_loop, check_unit_running
+from rke2_acceptance.components.nodes.units import (
+    check_no_crash_loop,
+    check_unit_running,
+    check_units_stay_up,
+)
 from rke2_acceptance.components.pods.assertions import (
     describe_pods,
     get_pod_nodes,
@@ -56,27 +67,135 @@ from rke2_acceptance.components.workers.agents import (
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator
 
     from kubernetes.client import ApiClient, V1Pod, V1Taint
     from testinfra.modules.service import Service
 
-    from rke2_acceptance.api import Ceph, Cluster, Node, Wait
+    from rke2_acceptance.api import Ceph, Cluster, Findings, Node, Wait
     from rke2_acceptance.cluster.inventory.parts import Part
     from rke2_acceptance.cluster.queries.host.units import Unit
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.cluster.queries.query import BoundQueryMethod
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.preconditions.bastion import BastionState
     from rke2_acceptance.components.secrets.at_rest import SecretRef
     from rke2_acceptance.components.vip.vip import VipStatus
 
-    Record = Callable[[str, object], None]
+# These are the types of the fixtures that provide a function. `pytest --fixtures` describes them.
+Record = Callable[[str, object], None]
+Fact = Callable[[str, str], Any]
+History = Callable[..., Sequence[Mapping[str, Any]]]
+Statement = Callable[[], Attestation]
+Blocked = Callable[[str], NoReturn]
+Defer = Callable[[str], NoReturn]
+
+P = ParamSpec("P")
 
 client: Final = lazy_kubernetes
 """The same classes as `from kubernetes import client`, each imported when it is first used."""
 
 SHOW_CILIUM_LOGS: Final = Diagnose(f"{AGENT_LOGS}\n{OPERATOR_LOGS}")
+
+# Outside `soft_checks`, nothing would report a collected failure, so it is raised at once.
+_SOFTLY: ContextVar[Callable[..., AbstractContextManager[None]]] = ContextVar(
+    "softly", default=explain_failure
+)
+
+
+@contextmanager
+def soft_checks() -> Iterator[None]:
+    """Collect the failures of `softly` and `check_softly`, and raise them together at the end."""
+    with soft_assertions() as collect:
+        token = _SOFTLY.set(collect)
+        try:
+            yield
+        finally:
+            _SOFTLY.reset(token)
+
+
+def softly(where: str = "", hint: str = "") -> AbstractContextManager[None]:
+    """Let the test continue if the block fails or is inconclusive, and add a place and a hint."""
+    return _SOFTLY.get()(where, hint)
+
+
+def check_softly(check: Callable[P, Findings | None], *args: P.args, **kwargs: P.kwargs) -> None:
+    """Call a `check_…` or `assert_…` function, and let the test continue if it does not pass."""
+    with softly():
+        require_no_findings(check(*args, **kwargs) or ())
+
+
+def retry(
+    repeat_assertions: Callable[[Callable[[], None], Wait, Cluster, str], None],
+    *,
+    until: str,
+    hint: str = "",
+    then: Callable[..., None] = lambda: None,
+) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Run the test with `soft_checks`, and repeat it with fresh results until it passes.
+
+    Args:
+        repeat_assertions: A helper such as `assert_after_restart`, which sets the timeout.
+        until: The awaited condition for messages. It may name a fixture, as in `{node.name}`.
+        hint: What the operator should do about a failure that has no hint of its own.
+        then: Further assertions that run once after the test has passed. They take fixtures too.
+    """
+
+    def decorate(test: Callable[..., None]) -> Callable[..., None]:
+        test_names = inspect.signature(test).parameters
+        then_names = inspect.signature(then).parameters
+
+        @wraps(test)
+        def run_test(**fixtures: Any) -> None:
+            cached = {name: fixtures[name] for name in test_names}
+            fresh = {
+                name: _FreshObserver(value) if isinstance(value, Observer) else value
+                for name, value in cached.items()
+            }
+            # Only the first attempt may use the results that the phase has already fetched.
+            arguments = chain([cached], repeat(fresh))
+
+            def attempt() -> None:
+                with explain_failure(hint=hint), soft_checks():
+                    test(**next(arguments))
+
+            description = until.format(**fixtures)
+            repeat_assertions(attempt, fixtures["wait"], fixtures["cluster"], description)
+            then(**{name: fixtures[name] for name in then_names})
+
+        # pytest provides the fixtures that the signature names.
+        names = dict.fromkeys([*test_names, *then_names, "cluster", "wait"])
+        parameters = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in names]
+        vars(run_test)["__signature__"] = inspect.Signature(parameters)
+        return run_test
+
+    return decorate
+
+
+class _FreshQuery(BoundQueryMethod[Any, ..., Any]):
+    """A query that is sent on every call."""
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self.refresh(*args, **kwargs)
+
+
+class _FreshObserver:
+    """A proxy for a fixture such as `nodes`, whose queries bypass the cache."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer = observer
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._observer, name)
+        is_query = isinstance(value, BoundQueryMethod)
+        return _FreshQuery(value.definition, value.observer) if is_query else value
+
+
+@contextmanager
+def verify_unit_state(service: Service, unit: Unit, node: Node) -> Iterator[None]:
+    """Report systemd's exact state if the block fails, or if the unit only seems to run."""
+    with explain_unit_state(unit, node):
+        yield
+        assert not only_seems_to_run(service, unit), "it only seems to run, expected running"
 
 
 @contextmanager
@@ -85,10 +204,9 @@ def explain_unit_state(unit: Unit, node: Node) -> Iterator[None]:
     try:
         with explain_failure(node.name, format_unit_hint(node.name, unit.name)):
             yield
-    except CheckFailedError as error:
-        # An assertion about anything else keeps its own message.
-        if "expected running" in str(error):
-            require_no_findings(check_unit_running(unit, node.name))
+    except CheckFailedError:
+        # If the unit is running, the assertion is about something else and keeps its message.
+        require_no_findings(check_unit_running(unit, node.name))
         raise
 
 
@@ -146,6 +264,16 @@ def assert_no_crash_loop(
     require_no_findings(check_no_crash_loop(read_unit, node, wait))
 
 
+def assert_rke2_stays_up(units: Units, wait: Wait, cluster: Cluster) -> None:
+    """Assert that systemd does not keep restarting RKE2 on any node."""
+
+    def refresh_unit(name: str) -> Unit:
+        return units.rke2.refresh(cluster.node(name))
+
+    states = units.rke2_by_node()
+    require_no_findings(check_units_stay_up(states, refresh_unit, wait, cluster.limits))
+
+
 def describe_vip(status: VipStatus) -> str:
     """Return a sentence with the holder of the VIP, its address and its interface."""
     return f"The VIP is held by {' and '.join(format_vip_locations(status)) or 'no server'}."
@@ -183,6 +311,13 @@ def assert_agent_stays_joined(
 def assert_cilium_rolled_out(rollouts: Rollouts, wait: Wait, cluster: Cluster) -> None:
     """Assert that the rollout of Cilium's DaemonSet completes in time."""
     policy = after_restart_policy(cluster.limits)
+    poll = rollouts.cilium.polling()
+    require_no_findings(check_rollout_completes_in_time(poll, cluster, wait, policy))
+
+
+def assert_cilium_rolled_out_after_start(rollouts: Rollouts, wait: Wait, cluster: Cluster) -> None:
+    """Assert that the rollout completes within the time that Cilium may need to start."""
+    policy = cilium_start_policy(cluster.limits)
     poll = rollouts.cilium.polling()
     require_no_findings(check_rollout_completes_in_time(poll, cluster, wait, policy))
 
@@ -269,7 +404,7 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
     labelled = sorted(name for name, value in values.items() if value == label.value)
     record("labelled", labelled)
 
-    with soft_assertions() as softly:
+    with soft_checks():
         for name in sorted(workers):
             with softly(name, Diagnose("kubectl get nodes -o wide")):
                 assert name in values, f"{name} is not registered under that name"

@@ -21,7 +21,7 @@ def edit_gate(monkeypatch, gate, old, new):
     function = inspect.unwrap(load_gate_functions()[gate])
     source = inspect.getsource(function)
     assert source.count(old) == 1
-    source = source[source.index("def test_") :].replace(old, new)
+    source = source[source.index("@retry(") :].replace(old, new)
     namespace = dict(function.__globals__)
     exec(f"from __future__ import annotations\n{source}", namespace)
     monkeypatch.setitem(load_gate_functions(), gate, namespace[function.__name__])

@@ -11,12 +11,12 @@ from rke2_acceptance.api import (
     explain_failure,
     gate,
     require_no_findings,
-    soft_assertions,
 )
 from rke2_acceptance.cluster.queries.polling import node_ready_policy
 from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
 
 from ..helpers import (
+    Record,
     assert_after_join,
     assert_agent_stays_joined,
     assert_once_node_is_ready,
@@ -25,15 +25,15 @@ from ..helpers import (
     client,
     describe_taints,
     describe_unit,
-    explain_unit_state,
     format_taints,
     get_control_plane_taint,
-    only_seems_to_run,
+    retry,
+    soft_checks,
+    softly,
+    verify_unit_state,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from kubernetes.client import ApiClient
     from testinfra.host import Host
 
@@ -43,48 +43,32 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
     from rke2_acceptance.components.nodes.rke2 import Rke2
 
-    Record = Callable[[str, object], None]
+
+def _assert_agent_is_stable(
+    rke2: Rke2, units: Units, node: Node, wait: Wait, record: Record
+) -> None:
+    record("rke2-agent", units.rke2(node).active)
+    assert_agent_stays_joined(rke2, units, node, rke2.cluster, wait)
+    record("observed", [f"{node.name} is registered.", describe_unit(units.rke2(node), node)])
 
 
 @gate(
     "D.1",
     claim="the worker is registered with its inventory name and address, and its agent is active",
 )
+@retry(assert_after_join, until="{node.name} joins", then=_assert_agent_is_stable)
 def test_a_worker_is_registered_under_its_own_name(
-    *,
-    host: Host,
-    nodes: Nodes,
-    units: Units,
-    cluster: Cluster,
-    node: Node,
-    wait: Wait,
-    rke2: Rke2,
-    record: Record,
+    host: Host, nodes: Nodes, units: Units, cluster: Cluster, node: Node
 ) -> None:
     """Runbook D: `kubectl get node <name>` (60 x 10 s) → metadata.name is the inventory's.
 
     STOP: a failed gate aborts before the next worker joins.
     """
+    with softly():
+        assert_registered(nodes.node_object(node), node, cluster)
     agent = host.service("rke2-agent")
-    poll_unit = units.rke2.polling()
-    poll_node = nodes.node_object.polling()
-
-    def check_agent() -> None:
-        unit = poll_unit(node)
-        with explain_unit_state(unit, node):
-            assert agent.is_running, "rke2-agent is not active, expected running"
-            assert not only_seems_to_run(agent, unit), "it only seems to run, expected running"
-
-    def check() -> None:
-        with soft_assertions() as softly:
-            with softly():
-                assert_registered(poll_node(node), node, cluster)
-            check_agent()
-
-    assert_after_join(check, wait, cluster, f"{node.name} joins")
-    record("rke2-agent", units.rke2(node).active)
-    assert_agent_stays_joined(rke2, units, node, cluster, wait)
-    record("observed", [f"{node.name} is registered.", describe_unit(units.rke2(node), node)])
+    with verify_unit_state(agent, units.rke2(node), node):
+        assert agent.is_running, "rke2-agent is not active, expected running"
 
 
 @gate("D.2", claim="exactly the inventory's workers carry the worker label")
@@ -99,6 +83,7 @@ def test_exactly_the_workers_carry_the_platform_label(
 
 
 @gate("D.3", claim="each server has the control-plane taint with NoSchedule")
+@soft_checks()
 def test_the_control_planes_have_their_taint(
     kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:
@@ -116,13 +101,12 @@ def test_the_control_planes_have_their_taint(
     record("taints", taints)
 
     fix = Fix("run play 2 of `rke2-workers.yml`; until then workloads may be scheduled there")
-    with soft_assertions() as softly:
-        for name in servers:
-            with softly(name, Diagnose("kubectl get nodes -o wide")):
-                assert name in taints, f"{name} is not registered under that name"
-        for name, observed in taints.items():
-            with softly(name, fix):
-                assert taint in observed, f"its taints are {observed}, expected {taint}"
+    for name in servers:
+        with softly(name, Diagnose("kubectl get nodes -o wide")):
+            assert name in taints, f"{name} is not registered under that name"
+    for name, observed in taints.items():
+        with softly(name, fix):
+            assert taint in observed, f"its taints are {observed}, expected {taint}"
     record("observed", describe_taints(taints))
 
 
@@ -153,10 +137,8 @@ def test_a_worker_becomes_ready_and_stays_so(
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    poll_heartbeat, check_stable = (
-        node_heartbeat.for_node.polling(),
-        StableReadinessCheck(cluster.limits),
-    )
+    poll_heartbeat = node_heartbeat.for_node.polling()
+    check_stable = StableReadinessCheck(cluster.limits)
     findings = check_eventually(
         lambda: check_stable([poll_heartbeat(node)]),
         wait,
@@ -174,22 +156,16 @@ def test_a_worker_becomes_ready_and_stays_so(
 
 
 @gate("D.6", claim="no taint is left on the worker")
-def test_no_taint_is_left_on_a_worker(
-    kube: ApiClient, cluster: Cluster, node: Node, wait: Wait, record: Record
-) -> None:
+@retry(assert_once_node_is_ready, until="{node.name} has no taint")
+def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Record) -> None:
     """Runbook D, play 3: workers join with no taints.
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    core = client.CoreV1Api(kube)
-
-    @explain_failure(node.name, Diagnose(f"kubectl describe node {node.name}"))
-    def check() -> None:
-        with explain_failure(hint=Diagnose("kubectl get nodes -o wide")):
-            spec = core.read_node(node.name).spec
-        taints = format_taints(spec.taints)
-        record("taints", taints)
+    with explain_failure(node.name, Diagnose("kubectl get nodes -o wide")):
+        spec = client.CoreV1Api(kube).read_node(node.name).spec
+    taints = format_taints(spec.taints)
+    record("taints", taints)
+    with explain_failure(node.name, Diagnose(f"kubectl describe node {node.name}")):
         assert not taints, f"{node.name} has the taint {', '.join(taints)}, expected none"
-        record("observed", describe_taints({node.name: taints}))
-
-    assert_once_node_is_ready(check, wait, cluster, f"{node.name} has no taint")
+    record("observed", describe_taints({node.name: taints}))

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
-from rke2_acceptance.cluster.queries.findings import Level, combine_findings, get_level
-from rke2_acceptance.cluster.queries.polling import cilium_start_policy
+from rke2_acceptance.api import gate, require_no_findings
+from rke2_acceptance.cluster.queries.findings import Level, get_level
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium import connectivity
 from rke2_acceptance.components.cilium import hubble as hubble_checks
@@ -17,68 +16,53 @@ from rke2_acceptance.components.cilium.status import (
     check_cilium_status,
     summarize_cilium_status,
 )
-from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 
-from ..helpers import join_words
+from ..helpers import (
+    Record,
+    assert_after_cilium_starts,
+    assert_cilium_rolled_out_after_start,
+    check_softly,
+    join_words,
+    retry,
+)
 from ..sentences import describe_cilium_status
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from rke2_acceptance.api import Cluster, Findings, Sandbox, Wait
+    from rke2_acceptance.api import Cluster, Sandbox, Wait
     from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.cluster.queries.requests import StreamCommand
     from rke2_acceptance.components.cilium.hubble import Hubble
     from rke2_acceptance.components.cilium.status import CiliumStatus
     from rke2_acceptance.session.run import Run
 
-    Record = Callable[[str, object], None]
-
 
 @gate("D2.status")
+@retry(
+    assert_after_cilium_starts,
+    until="`cilium status` is healthy",
+    then=assert_cilium_rolled_out_after_start,
+)
 def test_cilium_status_is_good_on_every_node(
-    *,
     cilium_status: CiliumStatus,
     cilium_lan: CiliumLan,
     nodes: Nodes,
     cluster: Cluster,
-    wait: Wait,
     record: Record,
-    rollouts: Rollouts,
 ) -> None:
     """Runbook D2: `cilium status --wait` → all agents ready, Hubble Ok/Enabled.
 
     STOP: missing cilium-ds pod on any node.
     """
-    poll_status, poll_nodes = cilium_status.report.polling(), nodes.via_api.polling()
+    status = cilium_status.report()
+    registered = nodes.via_api()
+    record("cilium status", summarize_cilium_status(status))
+    record("observed", describe_cilium_status(status))
+    check_softly(check_cilium_status, status, registered, cluster)
+    check_softly(check_agent_on_every_node, status, cluster)
     # E.5 tested the tunnel before the workers joined.
-    poll_tunnel = cilium_lan.tunnel.polling()
-
-    def check_tunnel() -> Findings:
-        findings = check_tunnel_in_use(poll_tunnel(), cluster)
-        record("remarks", [finding for finding in findings if get_level(finding) is Level.WARN])
-        return combine_findings(findings, ())
-
-    def check() -> Findings:
-        status, registered = poll_status(), poll_nodes()
-        record("cilium status", summarize_cilium_status(status))
-        record("observed", describe_cilium_status(status))
-        return check_all(
-            lambda: check_cilium_status(status, registered, cluster),
-            lambda: check_agent_on_every_node(status, cluster),
-            check_tunnel,
-        )
-
-    require_no_findings(
-        check_eventually(
-            check, wait, cilium_start_policy(cluster.limits), "`cilium status` is healthy"
-        )
-    )
-    require_no_findings(
-        check_rollout_completes_in_time(
-            rollouts.cilium.polling(), cluster, wait, cilium_start_policy(cluster.limits)
-        )
-    )
+    findings = check_tunnel_in_use(cilium_lan.tunnel(), cluster)
+    record("remarks", [finding for finding in findings if get_level(finding) is Level.WARN])
+    require_no_findings(findings)
 
 
 @gate("D2.connectivity")
@@ -110,32 +94,7 @@ def test_pods_reach_pods_services_and_the_world(
     )
 
 
-@gate("D2.hubble")
-def test_hubble_relay_hears_every_node(
-    hubble: Hubble, nodes: Nodes, cluster: Cluster, wait: Wait, record: Record
-) -> None:
-    """Runbook D2: `hubble status` → flows counters increasing, sane uptime.
-
-    STOP: hubble observe empty.
-    """
-    poll_status, poll_nodes = hubble.status.polling(), nodes.via_api.polling()
-
-    def check() -> Findings:
-        status = poll_status()
-        record("hubble status", hubble_checks.summarize_hubble_status(status))
-        return check_all(
-            lambda: hubble_checks.check_relay_reaches_all_nodes(status, cluster),
-            lambda: hubble_checks.check_relay_node_count(status, poll_nodes(), cluster),
-        )
-
-    require_no_findings(
-        check_eventually(
-            check,
-            wait,
-            cilium_start_policy(cluster.limits),
-            "hubble-relay is connected to every node",
-        )
-    )
+def _assert_flow_count_grows(hubble: Hubble, cluster: Cluster, wait: Wait, record: Record) -> None:
     refresh_status = hubble.status.refresh
     initial = refresh_status()
     require_no_findings(
@@ -149,26 +108,35 @@ def test_hubble_relay_hears_every_node(
     )
 
 
-@gate("D2.flows")
-def test_hubble_shows_real_flows(
-    hubble: Hubble, nodes: Nodes, cluster: Cluster, wait: Wait, record: Record
+@gate("D2.hubble")
+@retry(
+    assert_after_cilium_starts,
+    until="hubble-relay is connected to every node",
+    then=_assert_flow_count_grows,
+)
+def test_hubble_relay_hears_every_node(
+    hubble: Hubble, nodes: Nodes, cluster: Cluster, record: Record
 ) -> None:
+    """Runbook D2: `hubble status` → flows counters increasing, sane uptime.
+
+    STOP: hubble observe empty.
+    """
+    status = hubble.status()
+    record("hubble status", hubble_checks.summarize_hubble_status(status))
+    check_softly(hubble_checks.check_relay_reaches_all_nodes, status, cluster)
+    check_softly(hubble_checks.check_relay_node_count, status, nodes.via_api(), cluster)
+
+
+@gate("D2.flows")
+@retry(assert_after_cilium_starts, until="Hubble shows flows")
+def test_hubble_shows_real_flows(hubble: Hubble, nodes: Nodes, record: Record) -> None:
     """Runbook D2: `hubble observe --since 5m` → real flows with identities and VERDICTs.
 
     STOP: hubble observe empty.
     """
-    poll_flows, poll_nodes = hubble.recent_flows.polling(), nodes.via_api.polling()
-
-    def check() -> Findings:
-        flows = poll_flows()
-        summary = hubble_checks.summarize_flows(flows)
-        record("flows", summary)
-        verdicts = join_words(f"{count} {name}" for name, count in summary["verdicts"].items())
-        record(
-            "observed", f"Hubble returned {format_count(summary['flows'], 'flow')} ({verdicts})."
-        )
-        return hubble_checks.check_flows_observed(flows, poll_nodes())
-
-    require_no_findings(
-        check_eventually(check, wait, cilium_start_policy(cluster.limits), "Hubble shows flows")
-    )
+    flows = hubble.recent_flows()
+    summary = hubble_checks.summarize_flows(flows)
+    record("flows", summary)
+    verdicts = join_words(f"{count} {name}" for name, count in summary["verdicts"].items())
+    record("observed", f"Hubble returned {format_count(summary['flows'], 'flow')} ({verdicts}).")
+    require_no_findings(hubble_checks.check_flows_observed(flows, nodes.via_api()))

@@ -9,14 +9,9 @@ from rke2_acceptance.api import (
     assert_one_ready_pod_per_node,
     assert_pods_on_inventory_nodes,
     assert_pods_ready,
-    check_all,
-    check_eventually,
-    explain_failure,
     gate,
     require_no_findings,
-    soft_assertions,
 )
-from rke2_acceptance.cluster.queries.polling import after_restart_policy, node_ready_policy
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.endpoints import check_ciliumnodes, summarize_pod_cidrs
 from rke2_acceptance.components.nodes.readiness import (
@@ -26,33 +21,33 @@ from rke2_acceptance.components.nodes.readiness import (
 )
 from rke2_acceptance.components.nodes.units import (
     check_all_units_running,
-    check_units_stay_up,
 )
 
 from ..helpers import (
+    Record,
     assert_after_restart,
     assert_cilium_rolled_out,
+    assert_once_node_is_ready,
     assert_only_workers_are_labelled,
+    assert_rke2_stays_up,
+    check_softly,
     client,
     describe_ready_pods,
     exclude_replaced_pods,
     join_words,
     record_pod_nodes,
+    retry,
+    soft_checks,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from kubernetes.client import ApiClient
 
-    from rke2_acceptance.api import Cluster, Findings, Wait
+    from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.cluster.queries.host.units import Units
     from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.components.cilium.endpoints import CiliumNodes
     from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
-    from rke2_acceptance.components.pods.rollouts import Rollouts
-
-    Record = Callable[[str, object], None]
 
 
 @gate("D2.nodes")
@@ -69,33 +64,23 @@ def test_all_nodes_are_ready_and_stay_so(
 
     STOP: any node not Ready after the retry window.
     """
-    poll_heartbeats, poll_units = (
-        node_heartbeat.for_all_nodes.polling(),
-        units.rke2_by_node.polling(),
-    )
+    # This check remembers earlier attempts, so the test cannot start again as with `@retry`.
     check_stable = StableReadinessCheck(cluster.limits)
+    poll_heartbeats = node_heartbeat.for_all_nodes.polling()
+    poll_units = units.rke2_by_node.polling()
 
-    def check() -> Findings:
-        heartbeats, states = poll_heartbeats(), poll_units()
+    @soft_checks()
+    def check() -> None:
+        heartbeats = poll_heartbeats()
+        states = poll_units()
         record("registered nodes", len(heartbeats.registered_names))
-        return check_all(
-            lambda: check_no_unexpected_nodes(heartbeats.registered_names, cluster),
-            lambda: check_stable(heartbeats.heartbeats),
-            lambda: check_all_units_running(states),
-        )
+        check_softly(check_no_unexpected_nodes, heartbeats.registered_names, cluster)
+        check_softly(check_stable, heartbeats.heartbeats)
+        check_softly(check_all_units_running, states)
 
-    require_no_findings(
-        check_eventually(check, wait, node_ready_policy(cluster.limits), "all nodes are Ready")
-    )
-    findings = check_nodes_match_inventory(
-        nodes.via_api(), cluster.nodes, cluster
-    ) or check_units_stay_up(
-        units.rke2_by_node(),
-        lambda name: units.rke2.refresh(cluster.node(name)),
-        wait,
-        cluster.limits,
-    )
-    require_no_findings(findings)
+    assert_once_node_is_ready(check, wait, cluster, "all nodes are Ready")
+    require_no_findings(check_nodes_match_inventory(nodes.via_api(), cluster.nodes, cluster))
+    assert_rke2_stays_up(units, wait, cluster)
     record(
         "observed",
         f"The API lists {format_count(len(cluster.nodes), 'node')}. Each has been Ready for at "
@@ -115,77 +100,77 @@ def test_exactly_three_workers_carry_the_exact_label(
 
 
 @gate("D2.coredns", claim="CoreDNS is Running and Ready")
-def test_coredns_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
+@retry(
+    assert_after_restart,
+    until="CoreDNS runs",
+    hint=Diagnose("kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns"),
+)
+def test_coredns_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
     core = client.CoreV1Api(kube)
     selector = "k8s-app=kube-dns"
-    hint = "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        record_pod_nodes(record, "pods", pods)
-        pods = exclude_replaced_pods(pods)
-        assert pods, f"CoreDNS: no pod in kube-system has the label {selector}"
-        assert_pods_ready(pods, "CoreDNS")
-        record("observed", describe_ready_pods(pods, "CoreDNS"))
-
-    assert_after_restart(check, wait, cluster, "CoreDNS runs")
+    pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    record_pod_nodes(record, "pods", pods)
+    pods = exclude_replaced_pods(pods)
+    assert pods, f"CoreDNS: no pod in kube-system has the label {selector}"
+    assert_pods_ready(pods, "CoreDNS")
+    record("observed", describe_ready_pods(pods, "CoreDNS"))
 
 
 @gate("D2.autoscaler", claim="the CoreDNS autoscaler is Running and Ready")
-def test_the_coredns_autoscaler_runs(
-    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
-) -> None:
+@retry(
+    assert_after_restart,
+    until="CoreDNS autoscaler runs",
+    hint=Diagnose(
+        "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns-autoscaler"
+    ),
+)
+def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns-autoscaler` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
     core = client.CoreV1Api(kube)
     selector = "k8s-app=kube-dns-autoscaler"
-    hint = "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns-autoscaler"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        record_pod_nodes(record, "pods", pods)
-        pods = exclude_replaced_pods(pods)
-        assert pods, f"CoreDNS autoscaler: no pod in kube-system has the label {selector}"
-        assert_pods_ready(pods, "CoreDNS autoscaler")
-        record("observed", describe_ready_pods(pods, "CoreDNS autoscaler"))
-
-    assert_after_restart(check, wait, cluster, "CoreDNS autoscaler runs")
+    pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    record_pod_nodes(record, "pods", pods)
+    pods = exclude_replaced_pods(pods)
+    assert pods, f"CoreDNS autoscaler: no pod in kube-system has the label {selector}"
+    assert_pods_ready(pods, "CoreDNS autoscaler")
+    record("observed", describe_ready_pods(pods, "CoreDNS autoscaler"))
 
 
 @gate("D2.metrics", claim="metrics-server is Running and Ready")
-def test_metrics_server_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
+@retry(
+    assert_after_restart,
+    until="metrics-server runs",
+    hint=Diagnose("kubectl -n kube-system describe deployment rke2-metrics-server"),
+)
+def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l app=rke2-metrics-server` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
     core = client.CoreV1Api(kube)
     selector = "app=rke2-metrics-server"
-    hint = "kubectl -n kube-system describe deployment rke2-metrics-server"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        record_pod_nodes(record, "pods", pods)
-        pods = exclude_replaced_pods(pods)
-        assert pods, f"metrics-server: no pod in kube-system has the label {selector}"
-        assert_pods_ready(pods, "metrics-server")
-        record("observed", describe_ready_pods(pods, "metrics-server"))
-
-    assert_after_restart(check, wait, cluster, "metrics-server runs")
+    pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    record_pod_nodes(record, "pods", pods)
+    pods = exclude_replaced_pods(pods)
+    assert pods, f"metrics-server: no pod in kube-system has the label {selector}"
+    assert_pods_ready(pods, "metrics-server")
+    record("observed", describe_ready_pods(pods, "metrics-server"))
 
 
 @gate("D2.operator", claim="at least two Cilium operators are Running and Ready")
-def test_two_cilium_operators_run(
-    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
-) -> None:
+@retry(
+    assert_after_restart,
+    until="Cilium operator runs",
+    hint=Diagnose("kubectl -n kube-system describe deployment cilium-operator"),
+)
+def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook D2: `get pods -l io.cilium/app=operator` → Running+Ready, at least 2.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
@@ -193,51 +178,50 @@ def test_two_cilium_operators_run(
     core = client.CoreV1Api(kube)
     selector = "io.cilium/app=operator"
     minimum = min(2, len(cluster.nodes))
-    hint = "kubectl -n kube-system describe deployment cilium-operator"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        record_pod_nodes(record, "pods", pods)
-        pods = exclude_replaced_pods(pods)
-        assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
-        if {pod.spec.node_name for pod in pods} >= {node.name for node in cluster.nodes}:
-            # No two operators share a node, so on a single node the second one stays Pending.
-            pods = [pod for pod in pods if pod.spec.node_name]
-        assert_pods_ready(pods, "Cilium operator")
-        assert len(pods) >= minimum, (
-            f"Cilium operator: {len(pods)} of at least {minimum} pods with the label {selector}"
-        )
-        record("observed", describe_ready_pods(pods, "Cilium operator"))
-
-    assert_after_restart(check, wait, cluster, "Cilium operator runs")
+    pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    record_pod_nodes(record, "pods", pods)
+    pods = exclude_replaced_pods(pods)
+    assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
+    if {pod.spec.node_name for pod in pods} >= {node.name for node in cluster.nodes}:
+        # No two operators share a node, so on a single node the second one stays Pending.
+        pods = [pod for pod in pods if pod.spec.node_name]
+    assert_pods_ready(pods, "Cilium operator")
+    assert len(pods) >= minimum, (
+        f"Cilium operator: {len(pods)} of at least {minimum} pods with the label {selector}"
+    )
+    record("observed", describe_ready_pods(pods, "Cilium operator"))
 
 
 @gate("D2.relay", claim="Hubble relay is Running and Ready")
-def test_hubble_relay_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
+@retry(
+    assert_after_restart,
+    until="Hubble relay runs",
+    hint=Diagnose("kubectl -n kube-system describe deployment hubble-relay"),
+)
+def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=hubble-relay` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
     core = client.CoreV1Api(kube)
     selector = "k8s-app=hubble-relay"
-    hint = "kubectl -n kube-system describe deployment hubble-relay"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        record_pod_nodes(record, "pods", pods)
-        pods = exclude_replaced_pods(pods)
-        assert pods, f"Hubble relay: no pod in kube-system has the label {selector}"
-        assert_pods_ready(pods, "Hubble relay")
-        record("observed", describe_ready_pods(pods, "Hubble relay"))
-
-    assert_after_restart(check, wait, cluster, "Hubble relay runs")
+    pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    record_pod_nodes(record, "pods", pods)
+    pods = exclude_replaced_pods(pods)
+    assert pods, f"Hubble relay: no pod in kube-system has the label {selector}"
+    assert_pods_ready(pods, "Hubble relay")
+    record("observed", describe_ready_pods(pods, "Hubble relay"))
 
 
 @gate("D2.agents", claim="exactly one Cilium agent is Running and Ready on each node")
+@retry(
+    assert_after_restart,
+    until="Cilium agent runs on each node",
+    then=assert_cilium_rolled_out,
+    hint=Diagnose("kubectl -n kube-system describe daemonset cilium"),
+)
 def test_one_cilium_agent_runs_on_each_node(
-    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
+    kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D2: `get pods -l k8s-app=cilium` → exactly one Running+Ready on each of the nodes.
 
@@ -245,27 +229,25 @@ def test_one_cilium_agent_runs_on_each_node(
     """
     core = client.CoreV1Api(kube)
     selector = "k8s-app=cilium"
-    hint = "kubectl -n kube-system describe daemonset cilium"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        record_pod_nodes(record, "pods", pods)
-        pods = exclude_replaced_pods(pods)
-        assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
-        with soft_assertions() as softly:
-            with softly():
-                assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.nodes)
-            assert_pods_on_inventory_nodes(pods, "Cilium agent", cluster)
-        record("observed", describe_ready_pods(pods, "Cilium agent"))
-
-    assert_after_restart(check, wait, cluster, "Cilium agent runs on each node")
-    assert_cilium_rolled_out(rollouts, wait, cluster)
+    pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    record_pod_nodes(record, "pods", pods)
+    pods = exclude_replaced_pods(pods)
+    assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
+    check_softly(assert_one_ready_pod_per_node, pods, "Cilium agent", cluster.nodes)
+    assert_pods_on_inventory_nodes(pods, "Cilium agent", cluster)
+    record("observed", describe_ready_pods(pods, "Cilium agent"))
 
 
 @gate("D2.kube-proxy", claim="exactly one kube-proxy is Running and Ready on each node")
+@retry(
+    assert_after_restart,
+    until="kube-proxy runs on each node",
+    hint=Diagnose(
+        "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
+    ),
+)
 def test_one_kube_proxy_runs_on_each_node(
-    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
+    kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D2: `get pods -l component=kube-proxy` → Running+Ready, one per node.
 
@@ -273,44 +255,26 @@ def test_one_kube_proxy_runs_on_each_node(
     """
     core = client.CoreV1Api(kube)
     selector = "component=kube-proxy"
-    hint = "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        record_pod_nodes(record, "pods", pods)
-        assert pods, f"kube-proxy: no pod in kube-system has the label {selector}"
-        with soft_assertions() as softly:
-            with softly():
-                assert_one_ready_pod_per_node(pods, "kube-proxy", cluster.nodes)
-            assert_pods_on_inventory_nodes(pods, "kube-proxy", cluster)
-        record("observed", describe_ready_pods(pods, "kube-proxy"))
-
-    assert_after_restart(check, wait, cluster, "kube-proxy runs on each node")
+    pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    record_pod_nodes(record, "pods", pods)
+    assert pods, f"kube-proxy: no pod in kube-system has the label {selector}"
+    check_softly(assert_one_ready_pod_per_node, pods, "kube-proxy", cluster.nodes)
+    assert_pods_on_inventory_nodes(pods, "kube-proxy", cluster)
+    record("observed", describe_ready_pods(pods, "kube-proxy"))
 
 
 @gate("D2.ciliumnodes")
+@retry(assert_after_restart, until="each node has its CiliumNode")
 def test_each_node_has_one_ciliumnode_with_addresses_of_its_own(
-    ciliumnodes: CiliumNodes, cluster: Cluster, wait: Wait, record: Record
+    ciliumnodes: CiliumNodes, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D2: `get ciliumnodes` → exactly 6, one per node, each podCIDR inside 10.64.0.0/14.
 
     STOP: any podCIDR outside 10.64.0.0/14; fewer than 6 CiliumNode objects.
     """
-    poll_ciliumnodes = ciliumnodes.by_name.polling()
-
-    def check() -> Findings:
-        by_name = poll_ciliumnodes()
-        cidrs = summarize_pod_cidrs(by_name)
-        record("podCIDRs", cidrs)
-        ranges = join_words(f"{join_words(cidrs[name])} for {name}" for name in cidrs)
-        record(
-            "observed", f"The pod CIDRs of {format_count(len(cidrs), 'CiliumNode')} are {ranges}."
-        )
-        return check_ciliumnodes(by_name, cluster)
-
-    require_no_findings(
-        check_eventually(
-            check, wait, after_restart_policy(cluster.limits), "each node has its CiliumNode"
-        )
-    )
+    by_name = ciliumnodes.by_name()
+    cidrs = summarize_pod_cidrs(by_name)
+    record("podCIDRs", cidrs)
+    ranges = join_words(f"{join_words(cidrs[name])} for {name}" for name in cidrs)
+    record("observed", f"The pod CIDRs of {format_count(len(cidrs), 'CiliumNode')} are {ranges}.")
+    require_no_findings(check_ciliumnodes(by_name, cluster))

@@ -19,15 +19,11 @@ from rke2_acceptance.drills.sandbox.sandbox import (
     describe_pod_placements,
 )
 
-from ..helpers import join_words
+from ..helpers import Record, join_words
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rke2_acceptance.api import Cluster, Sandbox
     from rke2_acceptance.components.pods.dns import Dns
-
-    Record = Callable[[str, object], None]
 
 
 @gate("D2.dns")

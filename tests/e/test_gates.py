@@ -10,12 +10,8 @@ from rke2_acceptance.api import (
     Fix,
     assert_one_ready_pod_per_node,
     assert_pods_ready,
-    check_all,
-    check_eventually,
-    explain_failure,
     gate,
     require_no_findings,
-    soft_assertions,
 )
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.polling import cilium_start_policy
@@ -39,7 +35,6 @@ from rke2_acceptance.components.cilium.release import (
     summarize_cilium_installation,
 )
 from rke2_acceptance.components.cilium.status import check_cilium_status, summarize_cilium_status
-from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
     check_one_ready_pod_per_node,
@@ -47,8 +42,12 @@ from rke2_acceptance.components.pods.system_components import (
 
 from ..helpers import (
     SHOW_CILIUM_LOGS,
+    Record,
+    Statement,
     assert_after_cilium_starts,
     assert_bastion_set_up,
+    assert_cilium_rolled_out_after_start,
+    check_softly,
     client,
     describe_ready_pods,
     exclude_replaced_pods,
@@ -57,6 +56,9 @@ from ..helpers import (
     record_left_out,
     record_pod_nodes,
     record_unneeded_tools,
+    retry,
+    soft_checks,
+    softly,
     summarize_bastion,
 )
 from ..sentences import describe_cilium_status
@@ -67,26 +69,25 @@ if TYPE_CHECKING:
     from kubernetes.client import ApiClient
     from testinfra.host import Host
 
-    from rke2_acceptance.api import Cluster, Findings, Wait
-    from rke2_acceptance.cluster.queries.kube.nodes import NodeList, Nodes
+    from rke2_acceptance.api import Cluster, Wait
+    from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.cluster.queries.kube.pods import Pods
     from rke2_acceptance.cluster.queries.kube.workloads import DaemonSets
-    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.common.findings.verdicts import Verdict
     from rke2_acceptance.components.cilium.endpoints import CiliumEndpoints
     from rke2_acceptance.components.cilium.lan import CiliumLan
     from rke2_acceptance.components.cilium.release import CiliumRelease
     from rke2_acceptance.components.cilium.status import CiliumStatus
+    from rke2_acceptance.components.pods.rollouts import Rollouts
     from rke2_acceptance.components.preconditions.bastion import (
         Provisioning,
     )
-
-    Record = Callable[[str, object], None]
 
 
 @gate(
     "E.0", claim="the bastion is provisioned: checkout, tools, inventory and a current kubeconfig"
 )
+@soft_checks()
 def test_the_bastion_is_provisioned(
     get_host: Callable[[str], Host], provisioning: Provisioning, cluster: Cluster, record: Record
 ) -> None:
@@ -102,22 +103,21 @@ def test_the_bastion_is_provisioned(
     hosts_json = get_host(cluster.admin_host).file(path.removeprefix("~/"))
     fix = Fix("render hosts.json there or copy the workstation's over, and record which")
 
-    with soft_assertions() as softly:
-        facts["hosts.json"] = {}
-        with softly(cluster.admin_host, fix):
-            exists = hosts_json.exists
-            facts["hosts.json"] = {"there": exists}
-            assert exists, f"hosts.json does not exist, expected at {path}"
-            facts["hosts.json"] = {
-                "mode": f"{hosts_json.mode:o}",
-                "owner": hosts_json.user,
-                "changed": f"{hosts_json.mtime.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
-                "how it got there": provisioning.hosts_json_origin(),
-            }
-            assert hosts_json.is_file, f"hosts.json is not a regular file, expected one at {path}"
-            assert hosts_json.size > 0, f"hosts.json is empty, expected the inventory at {path}"
-        record("provisioning", facts)
-        assert_bastion_set_up(setup, cluster)
+    facts["hosts.json"] = {}
+    with softly(cluster.admin_host, fix):
+        exists = hosts_json.exists
+        facts["hosts.json"] = {"there": exists}
+        assert exists, f"hosts.json does not exist, expected at {path}"
+        facts["hosts.json"] = {
+            "mode": f"{hosts_json.mode:o}",
+            "owner": hosts_json.user,
+            "changed": f"{hosts_json.mtime.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
+            "how it got there": provisioning.hosts_json_origin(),
+        }
+        assert hosts_json.is_file, f"hosts.json is not a regular file, expected one at {path}"
+        assert hosts_json.size > 0, f"hosts.json is empty, expected the inventory at {path}"
+    record("provisioning", facts)
+    assert_bastion_set_up(setup, cluster)
     tools = join_words(f"{name} {version}" for name, version in facts["versions"].items())
     record(
         "observed",
@@ -127,14 +127,14 @@ def test_the_bastion_is_provisioned(
 
 
 @gate("E.1")
+@retry(assert_after_cilium_starts, until="kube-proxy runs")
 def test_nothing_but_kube_proxy_came_before_cilium(
     *,
     daemonsets: DaemonSets,
     pods: Pods,
     cluster: Cluster,
-    wait: Wait,
     current_verdicts: Mapping[str, Verdict],
-    statement: Callable[[], Attestation],
+    statement: Statement,
     record: Record,
 ) -> None:
     """Runbook E: no CNI already deployed, kube-proxy present, the Cilium agent absent.
@@ -142,68 +142,38 @@ def test_nothing_but_kube_proxy_came_before_cilium(
     STOP: any fail-closed probe rc != 0; absence is proven only by rc 0 with empty stdout.
     """
     record_left_out(record, cluster, {"kube-proxy": Part.KUBE_PROXY})
-    poll_daemonsets, poll_pods = daemonsets.all_daemonsets.polling(), pods.via_api.polling()
-
-    def check() -> Findings:
-        all_daemonsets, pod_list = poll_daemonsets(), poll_pods()
-        cilium = list_cilium_objects(all_daemonsets, pod_list)
-        evidence = describe_pre_install_evidence(cilium, current_verdicts)
-        record("before Cilium", evidence)
-        record(
-            "observed",
-            "None of the DaemonSets belongs to another CNI. "
-            f"{evidence.removeprefix('measured: ')}.",
-        )
-        return check_all(
-            lambda: check_no_other_cni(all_daemonsets),
-            lambda: check_network_before_cilium(
-                cilium, pod_list, cluster, current_verdicts, statement
-            ),
-        )
-
-    require_no_findings(
-        check_eventually(check, wait, cilium_start_policy(cluster.limits), "kube-proxy runs")
+    all_daemonsets = daemonsets.all_daemonsets()
+    pod_list = pods.via_api()
+    cilium = list_cilium_objects(all_daemonsets, pod_list)
+    evidence = describe_pre_install_evidence(cilium, current_verdicts)
+    record("before Cilium", evidence)
+    state = evidence if cilium else "Cilium is not installed"
+    record("observed", f"None of the DaemonSets belongs to another CNI. {state}.")
+    check_softly(check_no_other_cni, all_daemonsets)
+    check_softly(
+        check_network_before_cilium, cilium, pod_list, cluster, current_verdicts, statement
     )
 
 
 @gate("E.2")
+@retry(assert_after_cilium_starts, until="`cilium status` is healthy")
 def test_cilium_status_is_good(
-    *,
-    cilium_status: CiliumStatus,
-    nodes: Nodes,
-    pods: Pods,
-    cluster: Cluster,
-    wait: Wait,
-    record: Record,
+    cilium_status: CiliumStatus, nodes: Nodes, pods: Pods, cluster: Cluster, record: Record
 ) -> None:
     """Runbook E: `cilium status --wait` → agents Ready on the 3 CPs, Hubble Ok/Enabled.
 
     STOP: any fail-closed probe rc != 0.
     """
     record_left_out(record, cluster, {"Hubble": Part.HUBBLE})
-    poll_status, poll_nodes = cilium_status.report.polling(), nodes.via_api.polling()
-    poll_pods = pods.via_api.polling()
-
-    def check_status(registered: NodeList) -> Findings:
-        status = poll_status()
+    registered = nodes.via_api()
+    with softly():
+        status = cilium_status.report()
         record("cilium status", summarize_cilium_status(status))
         record("observed", describe_cilium_status(status))
-        return check_cilium_status(status, registered, cluster)
-
-    def check() -> Findings:
-        registered = poll_nodes()
-        return check_all(
-            lambda: check_status(registered),
-            lambda: check_one_ready_pod_per_node(
-                poll_pods(), CILIUM_AGENT, list_joined_nodes(registered, cluster)
-            ),
-        )
-
-    require_no_findings(
-        check_eventually(
-            check, wait, cilium_start_policy(cluster.limits), "`cilium status` is healthy"
-        )
-    )
+        require_no_findings(check_cilium_status(status, registered, cluster))
+    pod_list = pods.via_api()
+    joined = list_joined_nodes(registered, cluster)
+    require_no_findings(check_one_ready_pod_per_node(pod_list, CILIUM_AGENT, joined))
 
 
 @gate(
@@ -212,8 +182,9 @@ def test_cilium_status_is_good(
         "each server has exactly one Running and Ready Cilium agent, and no agent-not-ready taint"
     ),
 )
+@retry(assert_after_cilium_starts, until="each server has a Ready Cilium agent")
 def test_an_agent_serves_each_control_plane(
-    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
+    kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:
     """Runbook E: `get pods -l k8s-app=cilium` → Running+Ready on all 3 CPs, one per CP.
 
@@ -221,55 +192,45 @@ def test_an_agent_serves_each_control_plane(
     """
     core = client.CoreV1Api(kube)
     selector = "k8s-app=cilium"
+    pods = core.list_pod_for_all_namespaces(label_selector=selector).items
+    pods = [pod for pod in pods if pod.metadata.namespace == "kube-system"]
+    nodes = {node.metadata.name: node for node in core.list_node().items}
+    record_pod_nodes(record, "agents", pods)
+    pods = exclude_replaced_pods(pods)
+    with softly(hint=Diagnose("kubectl -n kube-system describe daemonset cilium")):
+        assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
+        assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.control_planes)
+
     # The operator removes this taint once the agent can serve pods, which may be after it is Ready.
     not_ready = "node.cilium.io/agent-not-ready"
-
-    def check() -> None:
-        pods = core.list_pod_for_all_namespaces(label_selector=selector).items
-        pods = [pod for pod in pods if pod.metadata.namespace == "kube-system"]
-        taints = {
-            node.metadata.name: [taint.key for taint in node.spec.taints or []]
-            for node in core.list_node().items
-        }
-        record_pod_nodes(record, "agents", pods)
-        pods = exclude_replaced_pods(pods)
-        with soft_assertions() as softly:
-            with softly(hint=Diagnose("kubectl -n kube-system describe daemonset cilium")):
-                assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
-                assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.control_planes)
-            for name in (server.name for server in cluster.control_planes):
-                with softly(name, Diagnose("kubectl get nodes")):
-                    assert name in taints, f"{name} is not registered"
-                with softly(name, SHOW_CILIUM_LOGS):
-                    assert not_ready not in taints.get(name, []), (
-                        f"{name} still has the taint {not_ready}"
-                    )
-        record("observed", describe_ready_pods(pods, "Cilium agent"))
-
-    assert_after_cilium_starts(check, wait, cluster, "each server has a Ready Cilium agent")
+    for name in (server.name for server in cluster.control_planes):
+        with softly(name, SHOW_CILIUM_LOGS if name in nodes else Diagnose("kubectl get nodes")):
+            assert name in nodes, f"{name} is not registered"
+            taints = [taint.key for taint in nodes[name].spec.taints or []]
+            assert not_ready not in taints, f"{name} still has the taint {not_ready}"
+    record("observed", describe_ready_pods(pods, "Cilium agent"))
 
 
 @gate("E.4", claim="the Cilium operator is Running and Ready")
-def test_the_operator_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
+@retry(
+    assert_after_cilium_starts,
+    until="the Cilium operator runs",
+    hint=Diagnose("kubectl -n kube-system describe deployment cilium-operator"),
+)
+def test_the_operator_runs(kube: ApiClient, record: Record) -> None:
     """Runbook E: `get pods -l io.cilium/app=operator` → Running+Ready.
 
     STOP: cilium-operator not Running+Ready.
     """
     core = client.CoreV1Api(kube)
     selector = "io.cilium/app=operator"
-    hint = "kubectl -n kube-system describe deployment cilium-operator"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        pods = core.list_pod_for_all_namespaces(label_selector=selector).items
-        pods = [pod for pod in pods if pod.metadata.namespace == "kube-system"]
-        record_pod_nodes(record, "operators", pods)
-        pods = exclude_replaced_pods(pods)
-        assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
-        assert_pods_ready(pods, "Cilium operator")
-        record("observed", describe_ready_pods(pods, "Cilium operator"))
-
-    assert_after_cilium_starts(check, wait, cluster, "the Cilium operator runs")
+    pods = core.list_pod_for_all_namespaces(label_selector=selector).items
+    pods = [pod for pod in pods if pod.metadata.namespace == "kube-system"]
+    record_pod_nodes(record, "operators", pods)
+    pods = exclude_replaced_pods(pods)
+    assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
+    assert_pods_ready(pods, "Cilium operator")
+    record("observed", describe_ready_pods(pods, "Cilium operator"))
 
 
 @gate("E.5")
@@ -296,34 +257,26 @@ def test_the_node_lan_lets_cilium_through(
 
 
 @gate("E.6")
+@retry(assert_after_cilium_starts, until="each pod has its CiliumEndpoint")
 def test_each_pod_has_its_endpoint(
-    cilium_endpoints: CiliumEndpoints, cluster: Cluster, wait: Wait, record: Record
+    cilium_endpoints: CiliumEndpoints, cluster: Cluster, record: Record
 ) -> None:
     """VALIDATION.md section 7: pods from before Cilium must be restarted once to fall under it.
 
     STOP: any fail-closed probe rc != 0.
     """
-    poll_network = cilium_endpoints.pod_network.polling()
-
-    def check() -> Findings:
-        pod_network = poll_network()
-        record("covered", sorted(name for name, _ in pod_network.pod_cidrs_by_node))
-        summary = summarize_pod_network(pod_network, cluster)
-        record("pod network", summary)
-        count = format_count(summary["pods on the pod network"], "pod")
-        exempt = join_words([*summary["exceptions"], *summary["being deleted"]], "no pod")
-        record(
-            "observed",
-            f"Of {count} on the pod network, none lacks a required CiliumEndpoint or shares an "
-            f"address. The check exempted {exempt}.",
-        )
-        return check_pods_have_endpoints(pod_network, cluster)
-
-    require_no_findings(
-        check_eventually(
-            check, wait, cilium_start_policy(cluster.limits), "each pod has its CiliumEndpoint"
-        )
+    pod_network = cilium_endpoints.pod_network()
+    record("covered", sorted(name for name, _ in pod_network.pod_cidrs_by_node))
+    summary = summarize_pod_network(pod_network, cluster)
+    record("pod network", summary)
+    count = format_count(summary["pods on the pod network"], "pod")
+    exempt = join_words([*summary["exceptions"], *summary["being deleted"]], "no pod")
+    record(
+        "observed",
+        f"Of {count} on the pod network, none lacks a required CiliumEndpoint or shares an "
+        f"address. The check exempted {exempt}.",
     )
+    require_no_findings(check_pods_have_endpoints(pod_network, cluster))
 
 
 @gate("E.7")
@@ -339,11 +292,7 @@ def test_cilium_is_installed_as_designed(
     summary = summarize_cilium_installation(installation)
     record("installed", summary)
     require_no_findings(check_cilium_installation(installation, cluster))
-    require_no_findings(
-        check_rollout_completes_in_time(
-            rollouts.cilium.polling(), cluster, wait, cilium_start_policy(cluster.limits)
-        )
-    )
+    assert_cilium_rolled_out_after_start(rollouts, wait, cluster)
     releases = join_words(f"{name} ({state})" for name, state in summary["releases"].items())
     settings = join_words(f"{key} to {value}" for key, value in summary["cilium-config"].items())
     record("observed", [f"Helm lists {releases}.", f"cilium-config sets {settings}."])

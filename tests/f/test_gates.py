@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.cluster.queries.results import value_or_unknown
@@ -49,24 +49,17 @@ from rke2_acceptance.components.ceph.new_nic import (
 from rke2_acceptance.components.ceph.problems import record_warnings, require_only_warnings
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 
-from ..helpers import join_words
+from ..helpers import Blocked, Fact, History, Record, Statement, join_words
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
     from ipaddress import IPv4Address
 
     from rke2_acceptance.api import Cluster, Findings
-    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.ceph.network.nftables import Rulesets
     from rke2_acceptance.components.ceph.network.routes import Interface, Routes
     from rke2_acceptance.components.ceph.tofu_plan import TofuPlans
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.session.run import Run
-
-    Record = Callable[[str, object], None]
-    Fact = Callable[[str, str], Any]
-    History = Callable[[], Sequence[Mapping[str, Any]]]
-    Blocked = Callable[[str], NoReturn]
 
 
 @gate("F0.plan")
@@ -95,9 +88,7 @@ def test_the_plan_adds_one_nic(
 
 
 @gate("F0.apply")
-def test_the_plan_was_applied(
-    statement: Callable[[], Attestation], fact: Fact, record: Record
-) -> None:
+def test_the_plan_was_applied(statement: Statement, fact: Fact, record: Record) -> None:
     """Runbook F0: a human explicitly reviews the plan and runs the apply; evidence in the log.
 
     STOP: apply fails.
@@ -110,7 +101,7 @@ def test_the_plan_was_applied(
 @gate("F1.a")
 def test_the_address_is_allocated(
     *,
-    statement: Callable[[], Attestation],
+    statement: Statement,
     claimants: ArpProbes,
     recorded_facts: History,
     ceph_routing: CephRouting,
@@ -121,7 +112,8 @@ def test_the_address_is_allocated(
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    address, interface = get_attested_address(statement(), cluster), claimants.ceph_interface()
+    address = get_attested_address(statement(), cluster)
+    interface = claimants.ceph_interface()
     record("allocation", str(address))
     record("leg", str(interface) if interface else "none yet")
     findings = check_all(
@@ -156,7 +148,7 @@ def _check_address_unclaimed(
 
 @gate("F1.b")
 def test_the_return_route_has_an_owner(
-    statement: Callable[[], Attestation],
+    statement: Statement,
     ceph_routing: CephRouting,
     recorded_facts: History,
     record: Record,
@@ -254,7 +246,8 @@ def test_the_reverse_path_filter_drops_nothing(
     STOP: asymmetric drops.
     """
     require_routing_enabled(ceph_routing.config(), blocked, record)
-    filters, drops = kernels.settings(), kernels.drops()
+    filters = kernels.settings()
+    drops = kernels.drops()
     record("rp_filter", summarize_rp_filter(filters, drops, cluster))
     require_no_findings(check_no_rp_filter_drops(drops, filters, cluster))
     record(
@@ -329,7 +322,8 @@ def test_only_the_gateway_is_between(
     STOP: wrong next-hop.
     """
     require_routing_enabled(ceph_routing.config(), blocked, record)
-    node_routes, interfaces = routes.on_nodes(), routes.interfaces()
+    node_routes = routes.on_nodes()
+    interfaces = routes.interfaces()
     require_no_findings(
         check_traces_use_gateway(hops.to_monitors(), node_routes, interfaces, cluster)
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.api import (
@@ -15,9 +14,7 @@ from rke2_acceptance.api import (
     explain_failure,
     gate,
     require_no_findings,
-    soft_assertions,
 )
-from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.components.ceph.csi.settings import (
     check_ceph_fits_settings,
     check_csi_config_complete,
@@ -40,32 +37,34 @@ from rke2_acceptance.components.secrets.encryption import (
 )
 
 from ..helpers import (
+    History,
+    Record,
+    Statement,
     assert_after_csi_starts,
     assert_csi_rolled_out,
+    check_softly,
     client,
     describe_ready_pods,
     exclude_replaced_pods,
     get_ceph_settings,
     record_pod_nodes,
+    retry,
+    soft_checks,
+    softly,
 )
 from ..sentences import describe_encryption
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Mapping
 
     from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Wait
-    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.ceph.csi.settings import CephSettings
-    from rke2_acceptance.components.pods.rollouts import Rollouts
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
-
-    Record = Callable[[str, object], None]
-    History = Callable[[], Sequence[Mapping[str, object]]]
 
 
 @gate("F2.enc-i")
@@ -76,7 +75,7 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     wait: Wait,
     recorded_facts: History,
     record: Record,
-    statement: Callable[[], Attestation],
+    statement: Statement,
 ) -> None:
     """Runbook F2: before creating the Secret, `rke2 secrets-encrypt status` on all three CPs.
 
@@ -88,7 +87,8 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
         cluster,
     )
     require_no_findings(findings)
-    clock, secret = encryption.latest_server_time.refresh(), get_ceph_secret_ref(cluster)
+    clock = encryption.latest_server_time.refresh()
+    secret = get_ceph_secret_ref(cluster)
     require_encryption_checked_first(
         [*recorded_facts(), {PASSED_AT_KEY: clock}],
         secret,
@@ -115,16 +115,17 @@ def test_etcd_keeps_the_ceph_secret_encrypted(cleanup: CredentialCleanup, record
 @gate("F2.pre")
 def test_the_driver_may_be_installed_with_what_there_is(
     ceph_settings: CephSettings,
-    statement: Callable[[], Attestation],
+    statement: Statement,
     record: Record,
     checkouts: Checkouts,
-    recorded_facts: Callable[[str], Sequence[Mapping[str, Any]]],
+    recorded_facts: History,
 ) -> None:
     """Runbook F2: placeholders replaced by reviewed PR; dedicated user, never admin, and pool.
 
     STOP: the playbook fails early on placeholders or a missing secret, by design.
     """
-    config, cluster = ceph_settings.committed_config(), ceph_settings.cluster
+    config = ceph_settings.committed_config()
+    cluster = ceph_settings.cluster
     record("files", summarize_cluster_ids(config))
     findings = check_all(
         lambda: check_csi_config_complete(config),
@@ -142,48 +143,43 @@ def test_the_driver_may_be_installed_with_what_there_is(
 
 
 @gate("F2.pods", claim="the CSI provisioner runs, and every worker runs one CSI node plugin")
-def test_the_csi_driver_runs(
-    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
-) -> None:
+@retry(
+    assert_after_csi_starts,
+    until="the CSI driver runs",
+    then=assert_csi_rolled_out,
+    hint=Diagnose("helm -n kube-system status ceph-csi-rbd"),
+)
+def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook F2: `kubectl -n kube-system get pods -l app=ceph-csi-rbd` → all Running.
 
     STOP: look at the provisioner's logs.
     """
     core = client.CoreV1Api(kube)
     selector = "app=ceph-csi-rbd"
-    hint = "helm -n kube-system status ceph-csi-rbd"
     plugin_hint = "kubectl -n kube-system describe daemonset ceph-csi-rbd-nodeplugin"
-
-    @explain_failure(hint=Diagnose(hint))
-    def check() -> None:
-        listed = core.list_namespaced_pod("kube-system", label_selector=selector).items
-        pods: list[Any] = exclude_replaced_pods(listed)
-        record_pod_nodes(record, "pods", pods)
-        assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
-        components = [pod.metadata.labels.get("component") for pod in pods]
-        plugins = [pod for pod in pods if pod.metadata.labels.get("component") == "nodeplugin"]
-        others = [pod for pod in pods if pod.metadata.labels.get("component") != "nodeplugin"]
-        assert plugins, "no CSI pod has the label component=nodeplugin"
-        with soft_assertions() as softly:
-            with softly():
-                assert_pods_ready(others, "Ceph CSI")
-            with softly():
-                assert_pods_ready(plugins, "CSI node plugin")
-            with softly():
-                assert "provisioner" in components, "no CSI pod has the label component=provisioner"
-            with softly(hint=Diagnose(plugin_hint)):
-                assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)
-            assert_pods_on_inventory_nodes(plugins, "CSI node plugin", cluster)
-        record("observed", describe_ready_pods(pods, "Ceph CSI"))
-
-    assert_after_csi_starts(check, wait, cluster, "the CSI driver runs")
-    assert_csi_rolled_out(rollouts, wait, cluster)
+    listed = core.list_namespaced_pod("kube-system", label_selector=selector).items
+    pods: list[Any] = exclude_replaced_pods(listed)
+    record_pod_nodes(record, "pods", pods)
+    assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
+    components = [pod.metadata.labels.get("component") for pod in pods]
+    plugins = [pod for pod in pods if pod.metadata.labels.get("component") == "nodeplugin"]
+    others = [pod for pod in pods if pod.metadata.labels.get("component") != "nodeplugin"]
+    assert plugins, "no CSI pod has the label component=nodeplugin"
+    check_softly(assert_pods_ready, others, "Ceph CSI")
+    check_softly(assert_pods_ready, plugins, "CSI node plugin")
+    with softly():
+        assert "provisioner" in components, "no CSI pod has the label component=provisioner"
+    with softly(hint=Diagnose(plugin_hint)):
+        assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)
+    assert_pods_on_inventory_nodes(plugins, "CSI node plugin", cluster)
+    record("observed", describe_ready_pods(pods, "Ceph CSI"))
 
 
 @gate(
     "F2.class",
     claim="the StorageClass provisions RBD images in the pool, and allows volume expansion",
 )
+@soft_checks()
 def test_the_storage_class_is_as_designed(
     kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:
@@ -221,23 +217,28 @@ def test_the_storage_class_is_as_designed(
         "correct kubernetes/ceph-csi/storageclass.yaml in a reviewed pull request; a class has to "
         "be created again to change its parameters"
     )
-    with explain_failure(f"StorageClass {ceph.storage_class}", fix), soft_assertions() as softly:
-        for key, value in expected.items():
-            observed = settings.get(key, parameters.get(key))
-            with softly():
-                assert observed == value, f"{key} is {observed!r}, expected {value!r}"
-        for part in ("name", "namespace"):
-            key = f"csi.storage.k8s.io/controller-expand-secret-{part}"
-            with softly():
-                assert parameters.get(key), f"{key} is missing, so no volume could be expanded"
+    where = f"StorageClass {ceph.storage_class}"
+    for key, value in expected.items():
+        observed = settings.get(key, parameters.get(key))
+        with softly(where, fix):
+            assert observed == value, f"{key} is {observed!r}, expected {value!r}"
+    for part in ("name", "namespace"):
+        key = f"csi.storage.k8s.io/controller-expand-secret-{part}"
+        with softly(where, fix):
+            assert parameters.get(key), f"{key} is missing, so no volume could be expanded"
+    with softly(where, fix):
         assert fsid, "there is no clusterID, expected Ceph's fsid"
         assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"
-    expansion = "allows" if storage_class.allow_volume_expansion else "does not allow"
-    record(
-        "observed",
-        f"The StorageClass {ceph.storage_class} uses {storage_class.provisioner} with the pool "
-        f"{settings['pool']} of the Ceph cluster {fsid}. It {expansion} expansion, and its "
-        f"reclaim policy is {settings['reclaimPolicy']}.",
+    record("observed", _describe_storage_class(ceph.storage_class, settings))
+
+
+def _describe_storage_class(name: str, settings: Mapping[str, object]) -> str:
+    """Describe the recorded settings of the StorageClass."""
+    expansion = "allows" if settings["allowVolumeExpansion"] else "does not allow"
+    return (
+        f"The StorageClass {name} uses {settings['provisioner']} with the pool {settings['pool']} "
+        f"of the Ceph cluster {settings['clusterID']}. It {expansion} expansion, and its reclaim "
+        f"policy is {settings['reclaimPolicy']}."
     )
 
 

@@ -10,11 +10,9 @@ from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, 
 from rke2_acceptance.components.ceph.problems import require_only_warnings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 
-    Record = Callable[[str, object], None]
+    from ..helpers import Record
 
 
 @gate("F2.bound")

@@ -19,12 +19,10 @@ from rke2_acceptance.components.restore_drill.snapshot import (
 from ..sentences import describe_voters
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rke2_acceptance.api import AvailabilityMonitor, Cluster, DrillContext
     from rke2_acceptance.components.restore_drill.snapshot import Copier, RestoreState, Snapshot
 
-    Record = Callable[[str, object], None]
+    from ..helpers import Record
 
 
 @gate("P2")

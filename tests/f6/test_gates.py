@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.api import check_all, gate, require_no_findings
+from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voter_on_every_server,
     merge_alarm_findings,
@@ -13,19 +14,17 @@ from rke2_acceptance.components.nodes.server_ports import ServerPorts, require_o
 from rke2_acceptance.components.restore_drill.journal import check_journal_becomes_clean
 from rke2_acceptance.components.restore_drill.snapshot import verify_quorum
 
-from ..helpers import join_words
+from ..helpers import Record, check_softly, join_words, soft_checks
 from ..sentences import describe_voters
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
-    from rke2_acceptance.api import Cluster, Findings, Node, Wait
+    from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.nodes.journal import Journals
     from rke2_acceptance.components.restore_drill.snapshot import RestoreBaseline, RestoreState
-
-    Record = Callable[[str, object], None]
 
 
 @gate("F6-1")
@@ -65,17 +64,11 @@ def test_the_journals_are_clean_since_the_restore(
 
     STOP: any such line, or `failed to start` recurring after 2 minutes: the restore is FAILED.
     """
-
-    def check_node(node: Node) -> Findings:
-        baseline, poll_journal = restore_began[node.name], journals.for_node.polling()
-        limits = cluster.limits
-        return check_journal_becomes_clean(
-            lambda: poll_journal(node, baseline.clock), wait, limits, baseline.restarts
-        )
-
-    require_no_findings(
-        check_all(*((lambda node=node: check_node(node)) for node in cluster.control_planes))
-    )
+    with soft_checks():
+        for node in cluster.control_planes:
+            baseline = restore_began[node.name]
+            read = partial(journals.for_node.polling(), node, baseline.clock)
+            check_softly(check_journal_becomes_clean, read, wait, cluster.limits, baseline.restarts)
     servers = join_words(node.name for node in cluster.control_planes)
     record(
         "observed",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate
 from rke2_acceptance.components.argocd.drift import DriftDrill
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.api import DrillContext
 
-    Record = Callable[[str, Any], None]
+    from ..helpers import Record
 
 
 @gate("G.9")

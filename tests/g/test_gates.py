@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import (
@@ -14,7 +13,6 @@ from rke2_acceptance.api import (
     explain_failure,
     gate,
     require_no_findings,
-    soft_assertions,
 )
 from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.common.messages.text import format_count
@@ -49,16 +47,22 @@ from rke2_acceptance.components.secrets.encryption import (
     wait_for_encryption_status,
 )
 
-from ..helpers import client, describe_ready_pods, record_pod_states
+from ..helpers import (
+    History,
+    Record,
+    Statement,
+    client,
+    describe_ready_pods,
+    record_pod_states,
+    soft_checks,
+    softly,
+)
 from ..sentences import describe_encryption
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
     from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Wait
-    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.argocd.argocd import ArgoCd
     from rke2_acceptance.components.argocd.cli import ArgoCdCli
     from rke2_acceptance.components.argocd.manifest import ArgoCdManifest
@@ -68,11 +72,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
 
-    Record = Callable[[str, object], None]
-    History = Callable[..., Sequence[Mapping[str, object]]]
-
 
 @gate("G.1", claim="the seven pods of Argo CD are Running and Ready")
+@soft_checks()
 def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook G: `kubectl -n argocd get pods` → all Running/Ready, 7/7.
 
@@ -100,14 +102,13 @@ def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record
             long_running.append((name, pod))
             components |= {(name, kind) for kind in owners}
 
-    with soft_assertions() as softly:
-        for name, kind in owner_kinds.items():
-            workload = "statefulset" if kind == "StatefulSet" else "deployment"
-            with softly(hint=Diagnose(f"kubectl -n {namespace} describe {workload} {name}")):
-                assert (name, kind) in components, f"{name} has 0 pods, expected 1"
-        for name, pod in long_running:
-            with softly(pod.metadata.name, Diagnose(f"kubectl -n {namespace} get pods -o wide")):
-                assert_pods_ready([pod], name)
+    for name, kind in owner_kinds.items():
+        workload = "statefulset" if kind == "StatefulSet" else "deployment"
+        with softly(hint=Diagnose(f"kubectl -n {namespace} describe {workload} {name}")):
+            assert (name, kind) in components, f"{name} has 0 pods, expected 1"
+    for name, pod in long_running:
+        with softly(pod.metadata.name, Diagnose(f"kubectl -n {namespace} get pods -o wide")):
+            assert_pods_ready([pod], name)
     record("observed", describe_ready_pods([pod for _, pod in long_running], "Argo CD"))
 
 
@@ -130,7 +131,7 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
     wait: Wait,
     recorded_facts: History,
     record: Record,
-    statement: Callable[[], Attestation],
+    statement: Statement,
 ) -> None:
     """Runbook G, step 1: check (i) FIRST, before creating the Secret, on all three CPs.
 
@@ -142,10 +143,8 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
         cluster,
     )
     require_no_findings(findings)
-    clock, secret = (
-        encryption.latest_server_time.refresh(),
-        get_repository_credential(cluster).secret,
-    )
+    clock = encryption.latest_server_time.refresh()
+    secret = get_repository_credential(cluster).secret
     checks = [*recorded_facts("G.3", "F2.enc-i"), {PASSED_AT_KEY: clock}]
     require_encryption_checked_first(checks, secret, at_rest.version.refresh(secret), statement)
     record(PASSED_AT_KEY, clock)
@@ -185,10 +184,8 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
 
     STOP: argocd repo list not Successful.
     """
-    repositories, clock = (
-        argocd_cli.repositories.refresh(),
-        value_or_unknown(lambda: argocd.clock(ARGOCD_SERVER)),
-    )
+    repositories = argocd_cli.repositories.refresh()
+    clock = value_or_unknown(lambda: argocd.clock(ARGOCD_SERVER))
     record("connections", [entry.connection_state.status for entry in repositories.connections])
     require_no_findings(
         check_repository_connected(
@@ -210,14 +207,10 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
 
     STOP: root app not Synced+Healthy after argocd app wait.
     """
-    poll_application, clock = (
-        argocd.application.polling(),
-        value_or_unknown(lambda: argocd.clock(APPLICATION_CONTROLLER)),
-    )
-    description, policy = (
-        "the root Application is Synced and Healthy",
-        sync_wait_policy(cluster.limits),
-    )
+    poll_application = argocd.application.polling()
+    clock = value_or_unknown(lambda: argocd.clock(APPLICATION_CONTROLLER))
+    description = "the root Application is Synced and Healthy"
+    policy = sync_wait_policy(cluster.limits)
     findings = check_eventually(
         lambda: check_root_application(poll_application(), cluster, clock),
         wait,

@@ -32,14 +32,10 @@ from rke2_acceptance.components.secrets.encryption import (
     wait_for_encryption_status,
 )
 
-from ..helpers import join_words
+from ..helpers import Defer, Record, Statement, join_words
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import NoReturn
-
     from rke2_acceptance.api import Cluster, Wait
-    from rke2_acceptance.common.findings.attestations import Attestation
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.preconditions.ansible_hosts import AnsibleHosts
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
@@ -49,9 +45,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.preconditions.workstation import Workstation
     from rke2_acceptance.components.secrets.at_rest import ProbeSecret
     from rke2_acceptance.components.secrets.encryption import Encryption
-
-    Record = Callable[[str, object], None]
-    Defer = Callable[[str], NoReturn]
 
 
 @gate("0.1")
@@ -90,7 +83,7 @@ def test_the_infrastructure_checkout_is_reviewed_and_clean(
 
 
 @gate("0.3")
-def test_main_is_protected(statement: Callable[[], Attestation]) -> None:
+def test_main_is_protected(statement: Statement) -> None:
     """Runbook 0.3: main is the reviewed line; all changes land by PR; never commit to it directly.
 
     STOP: main is not protected.
@@ -132,7 +125,7 @@ def test_the_ansible_inventory_reaches_every_vm(
 
 @gate("0.6")
 def test_each_vm_has_its_snapshot(
-    proxmox: Proxmox, statement: Callable[[], Attestation], cluster: Cluster, record: Record
+    proxmox: Proxmox, statement: Statement, cluster: Cluster, record: Record
 ) -> None:
     """Runbook 0.6: `qm snapshot <vmid> pre-rke2-apply` of every VM, from its Proxmox node.
 
@@ -195,7 +188,8 @@ def test_secrets_are_encrypted_at_rest(
         defer(reason)
     servers = sorted(rke2.applied_servers().names)
     record("covered", servers)
-    limits, cluster = encryption.cluster.limits, encryption.cluster
+    limits = encryption.cluster.limits
+    cluster = encryption.cluster
     status = wait_for_encryption_status(encryption.cluster_status.polling(), wait, limits)
     status, pending = exclude_pending_servers(status, rke2.applied_servers())
     require_no_findings(

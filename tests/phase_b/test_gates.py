@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
-from rke2_acceptance.cluster.queries.findings import wait_for
 from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voters_where_applied,
     merge_alarm_findings,
@@ -19,20 +18,17 @@ from rke2_acceptance.components.nodes.readiness import (
 )
 from rke2_acceptance.components.nodes.rke2 import Rke2, check_rke2_config
 from rke2_acceptance.components.vip.design import check_keepalived_config
-from rke2_acceptance.components.vip.vip import (
-    Vip,
-    check_vip_on_preferred_server,
-    check_vip_stable,
-    format_vip_locations,
-)
 
 from ..helpers import (
+    Record,
     assert_after_election,
     assert_no_crash_loop,
+    assert_vip_on_preferred_server,
+    assert_vip_stays,
     describe_unit,
-    explain_unit_state,
     join_words,
-    only_seems_to_run,
+    retry,
+    verify_unit_state,
 )
 from ..sentences import describe_registration
 
@@ -41,15 +37,14 @@ if TYPE_CHECKING:
 
     from testinfra.host import Host
 
-    from rke2_acceptance.api import Cluster, Findings, Wait
+    from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.cluster.queries.host.units import Units
     from rke2_acceptance.cluster.queries.kube.nodes import Nodes
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.nodes.network import Network
     from rke2_acceptance.components.vip.keepalived import Keepalived
-
-    Record = Callable[[str, object], None]
+    from rke2_acceptance.components.vip.vip import Vip
 
 
 @gate("B.1")
@@ -64,9 +59,22 @@ def test_the_api_is_ready_through_the_vip(api: Api, record: Record) -> None:
     record("observed", f"Through the VIP, /readyz answered with {readyz}.")
 
 
+def _assert_keepalived_is_stable(units: Units, wait: Wait, record: Record) -> None:
+    first = units.cluster.first_control_plane
+    # A unit in a crash loop is active most of the time.
+    assert_no_crash_loop(units.keepalived, first, wait)
+    record("keepalived", units.keepalived(first).active)
+    record("observed", describe_unit(units.keepalived(first), first))
+
+
 @gate("B.2", claim="keepalived is active on the first server")
+@retry(
+    assert_after_election,
+    until="keepalived runs on {cluster.first_control_plane.name}",
+    then=_assert_keepalived_is_stable,
+)
 def test_keepalived_runs_on_the_first_control_plane(
-    get_host: Callable[[str], Host], units: Units, cluster: Cluster, wait: Wait, record: Record
+    get_host: Callable[[str], Host], units: Units, cluster: Cluster
 ) -> None:
     """Runbook B: `systemctl is-active keepalived` on cp01 only → active.
 
@@ -74,43 +82,30 @@ def test_keepalived_runs_on_the_first_control_plane(
     """
     first = cluster.first_control_plane
     keepalived = get_host(first.name).service("keepalived")
-    poll_unit = units.keepalived.polling()
+    with verify_unit_state(keepalived, units.keepalived(first), first):
+        assert keepalived.is_running, "keepalived is not active, expected running"
 
-    def check() -> None:
-        unit = poll_unit(first)
-        with explain_unit_state(unit, first):
-            assert keepalived.is_running, "keepalived is not active, expected running"
-            assert not only_seems_to_run(keepalived, unit), "it only seems to run, expected running"
 
-    description = f"keepalived runs on {first.name}"
-    assert_after_election(check, wait, cluster, description)
-    # A unit in a crash loop is active most of the time.
-    assert_no_crash_loop(units.keepalived, first, wait)
-    record("keepalived", units.keepalived(first).active)
-    record("observed", describe_unit(units.keepalived(first), first))
+def _assert_vip_is_stable(vip: Vip, cluster: Cluster, wait: Wait, record: Record) -> None:
+    assert_vip_stays(vip, wait, record)
+    holders = join_words(vip.status().holders)
+    record("observed", f"The VIP {cluster.network.vip} stayed on {holders} alone.")
 
 
 @gate("B.3")
+@retry(
+    assert_after_election,
+    until="only the preferred server holds the VIP",
+    then=_assert_vip_is_stable,
+)
 def test_the_best_ready_control_plane_alone_holds_the_vip(
-    vip: Vip, cluster: Cluster, wait: Wait, record: Record
+    vip: Vip, cluster: Cluster, record: Record
 ) -> None:
     """Runbook B: `ip -4 addr show eth0` on each CP: exactly one lists 10.72.0.20/23.
 
     STOP: /readyz via VIP fails.
     """
-    poll_vip = vip.status.polling()
-
-    def check() -> Findings:
-        status = poll_vip()
-        record("vip", format_vip_locations(status))
-        return check_vip_on_preferred_server(status, cluster)
-
-    wait_for(check, wait, cluster.limits, "only the preferred server holds the VIP")
-    require_no_findings(check_vip_stable(vip, wait, record))
-    record(
-        "observed",
-        f"The VIP {cluster.network.vip} stayed on {join_words(vip.status().holders)} alone.",
-    )
+    assert_vip_on_preferred_server(vip.status(), cluster, record)
 
 
 @gate("B.4")

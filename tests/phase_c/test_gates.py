@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.api import check_all, gate, require_no_findings, soft_assertions
+from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voter_on_every_server,
@@ -30,6 +30,7 @@ from rke2_acceptance.components.pods.placement import (
 from rke2_acceptance.operations.health.rolls import explain_etcd_versions
 
 from ..helpers import (
+    Record,
     assert_after_election,
     assert_no_crash_loop,
     assert_vip_on_preferred_server,
@@ -37,15 +38,14 @@ from ..helpers import (
     describe_taints,
     describe_unit,
     describe_vip,
-    explain_unit_state,
     join_words,
-    only_seems_to_run,
+    retry,
+    softly,
+    verify_unit_state,
 )
 from ..sentences import describe_registration, describe_voters
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from testinfra.host import Host
 
     from rke2_acceptance.api import Cluster, Node, Wait
@@ -55,11 +55,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.etcd.status import EtcdStatus
     from rke2_acceptance.components.nodes.api import Api
-    from rke2_acceptance.components.vip.vip import (
-        Vip,
-    )
-
-    Record = Callable[[str, object], None]
+    from rke2_acceptance.components.vip.vip import Vip
 
 
 @gate("C.1")
@@ -101,37 +97,33 @@ def test_the_api_is_ready_through_the_vip(
     record("observed", f"At the API endpoint, /readyz answered with {readyz}.")
 
 
+def _assert_keepalived_and_vip_are_stable(
+    units: Units, vip: Vip, node: Node, wait: Wait, record: Record
+) -> None:
+    # A unit in a crash loop is active most of the time.
+    assert_no_crash_loop(units.keepalived, node, wait)
+    assert_vip_stays(vip, wait, record)
+    record("observed", [describe_unit(units.keepalived(node), node), describe_vip(vip.status())])
+
+
 @gate("C.3", claim="keepalived is active on each server, and exactly one of them holds the VIP")
+@retry(
+    assert_after_election,
+    until="keepalived runs on {node.name} and one node holds the VIP",
+    then=_assert_keepalived_and_vip_are_stable,
+)
 def test_keepalived_runs_and_one_control_plane_holds_the_vip(
-    *, host: Host, units: Units, vip: Vip, cluster: Cluster, node: Node, wait: Wait, record: Record
+    host: Host, units: Units, vip: Vip, node: Node, record: Record
 ) -> None:
     """Runbook C: `systemctl is-active keepalived` on all three CPs → active.
 
     STOP: keepalived not active on all three CPs.
     """
+    status = vip.status()
     keepalived = host.service("keepalived")
-    poll_unit = units.keepalived.polling()
-    poll_vip = vip.status.polling()
-
-    def check_keepalived() -> None:
-        unit = poll_unit(node)
-        with explain_unit_state(unit, node):
-            assert keepalived.is_running, "keepalived is not active, expected running"
-            assert not only_seems_to_run(keepalived, unit), "it only seems to run, expected running"
-
-    def check() -> None:
-        status = poll_vip()
-        with soft_assertions() as softly:
-            with softly():
-                check_keepalived()
-            assert_vip_on_preferred_server(status, cluster, record)
-
-    description = f"keepalived runs on {node.name} and one node holds the VIP"
-    assert_after_election(check, wait, cluster, description)
-    # A unit in a crash loop is active most of the time.
-    assert_no_crash_loop(units.keepalived, node, wait)
-    assert_vip_stays(vip, wait, record)
-    record("observed", [describe_unit(units.keepalived(node), node), describe_vip(vip.status())])
+    with softly(), verify_unit_state(keepalived, units.keepalived(node), node):
+        assert keepalived.is_running, "keepalived is not active, expected running"
+    assert_vip_on_preferred_server(status, vip.cluster, record)
 
 
 @gate("C.4")

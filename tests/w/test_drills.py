@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, run_drill
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from rke2_acceptance.api import AvailabilityMonitor, DrillContext
 
-    Record = Callable[[str, Any], None]
+    from ..helpers import Record
 
 
 @gate("W-1")

@@ -46,6 +46,7 @@ from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.leftovers.objects import list_namespace_requests
 from rke2_acceptance.session.leftovers.unfinished_drills import undo_worker_drill
 from rke2_acceptance.session.marks import (
+    GATE_TESTS,
     explain_unplannable,
     get_gate,
     get_gate_key,
@@ -300,6 +301,9 @@ class _PlanBuilder:
     def _dry_run_test(self, gate: Gate, item: pytest.Function) -> bool:
         """Run the gate's test with fake fixtures, and return whether it ran to its end."""
         test: Callable[..., None] = inspect.unwrap(item.obj)
+        if not (gate.is_user_code or gate.needs_authorization):
+            # A built-in gate's decorator may wait and query, and the plan must list that too.
+            test = GATE_TESTS.get(gate.id, test)
         fixtures = self._build_fake_fixtures(gate)
         parameters = inspect.signature(test).parameters
         if "node" in parameters:

@@ -113,9 +113,11 @@ def soft_checks() -> Iterator[None]:
             _SOFTLY.reset(token)
 
 
-def softly(where: str = "", hint: str = "") -> AbstractContextManager[None]:
+def softly(
+    where: str = "", hint: str = "", *, may_be_effect: bool = False
+) -> AbstractContextManager[None]:
     """Let the test continue if the block fails or is inconclusive, and add a place and a hint."""
-    return _SOFTLY.get()(where, hint)
+    return _SOFTLY.get()(where, hint, may_be_effect=may_be_effect)
 
 
 def check_softly(check: Callable[P, Findings | None], *args: P.args, **kwargs: P.kwargs) -> None:
@@ -129,6 +131,7 @@ def retry(
     *,
     until: str,
     hint: str = "",
+    may_be_effect: bool = False,
     then: Callable[..., None] = lambda: None,
 ) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Run the test with `soft_checks`, and repeat it with fresh results until it passes.
@@ -137,6 +140,7 @@ def retry(
         repeat_assertions: A helper such as `assert_after_restart`, which sets the timeout.
         until: The awaited condition for messages. It may name a fixture, as in `{node.name}`.
         hint: What the operator should do about a failure that has no hint of its own.
+        may_be_effect: Whether another fault can make a bare `assert` of the test fail.
         then: Further assertions that run once after the test has passed. They take fixtures too.
     """
 
@@ -155,7 +159,7 @@ def retry(
             arguments = chain([cached], repeat(fresh))
 
             def attempt() -> None:
-                with explain_failure(hint=hint), soft_checks():
+                with explain_failure(hint=hint), soft_checks(), softly(may_be_effect=may_be_effect):
                     test(**next(arguments))
 
             description = until.format(**fixtures)
@@ -202,7 +206,7 @@ def verify_unit_state(service: Service, unit: Unit, node: Node) -> Iterator[None
 def explain_unit_state(unit: Unit, node: Node) -> Iterator[None]:
     """Add systemd's exact state to a failed assertion. This never changes the verdict."""
     try:
-        with explain_failure(node.name, format_unit_hint(node.name, unit.name)):
+        with explain_failure(node.name, format_unit_hint(node.name, unit.name), may_be_effect=True):
             yield
     except CheckFailedError:
         # If the unit is running, the assertion is about something else and keeps its message.
@@ -406,14 +410,14 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
 
     with soft_checks():
         for name in sorted(workers):
-            with softly(name, Diagnose("kubectl get nodes -o wide")):
+            with softly(name, Diagnose("kubectl get nodes -o wide"), may_be_effect=True):
                 assert name in values, f"{name} is not registered under that name"
         for name in sorted(workers & values.keys()):
             value = values[name]
             with softly(name, Diagnose(f"on {name}: sudo grep -rl {label.key} /etc/rancher/rke2")):
                 assert value == label.value, f"{label.key} is {value!r}, expected {label.value!r}"
         for name in sorted(set(labelled) - listed):
-            with softly(name, format_unlisted_node_hint(name)):
+            with softly(name, format_unlisted_node_hint(name), may_be_effect=True):
                 assert name in listed, f"{name} has the worker label, but is not in the inventory"
         for name in sorted(set(labelled) & listed):
             with softly(name, "find out who labelled it, before workloads are scheduled there"):

@@ -102,7 +102,7 @@ def test_the_control_planes_have_their_taint(
 
     fix = Fix("run play 2 of `rke2-workers.yml`; until then workloads may be scheduled there")
     for name in servers:
-        with softly(name, Diagnose("kubectl get nodes -o wide")):
+        with softly(name, Diagnose("kubectl get nodes -o wide"), may_be_effect=True):
             assert name in taints, f"{name} is not registered under that name"
     for name, observed in taints.items():
         with softly(name, fix):
@@ -162,7 +162,7 @@ def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Recor
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    with explain_failure(node.name, Diagnose("kubectl get nodes -o wide")):
+    with explain_failure(node.name, Diagnose("kubectl get nodes -o wide"), may_be_effect=True):
         spec = client.CoreV1Api(kube).read_node(node.name).spec
     taints = format_taints(spec.taints)
     record("taints", taints)

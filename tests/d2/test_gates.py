@@ -104,6 +104,7 @@ def test_exactly_three_workers_carry_the_exact_label(
     assert_after_restart,
     until="CoreDNS runs",
     hint=Diagnose("kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns"),
+    may_be_effect=True,
 )
 def test_coredns_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns` → Running+Ready, at least 1.
@@ -127,6 +128,7 @@ def test_coredns_runs(kube: ApiClient, record: Record) -> None:
     hint=Diagnose(
         "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns-autoscaler"
     ),
+    may_be_effect=True,
 )
 def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns-autoscaler` → Running+Ready, at least 1.
@@ -148,6 +150,7 @@ def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     assert_after_restart,
     until="metrics-server runs",
     hint=Diagnose("kubectl -n kube-system describe deployment rke2-metrics-server"),
+    may_be_effect=True,
 )
 def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l app=rke2-metrics-server` → Running+Ready, at least 1.
@@ -169,6 +172,7 @@ def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     assert_after_restart,
     until="Cilium operator runs",
     hint=Diagnose("kubectl -n kube-system describe deployment cilium-operator"),
+    may_be_effect=True,
 )
 def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook D2: `get pods -l io.cilium/app=operator` → Running+Ready, at least 2.
@@ -197,6 +201,7 @@ def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Rec
     assert_after_restart,
     until="Hubble relay runs",
     hint=Diagnose("kubectl -n kube-system describe deployment hubble-relay"),
+    may_be_effect=True,
 )
 def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=hubble-relay` → Running+Ready, at least 1.
@@ -219,6 +224,7 @@ def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     until="Cilium agent runs on each node",
     then=assert_cilium_rolled_out,
     hint=Diagnose("kubectl -n kube-system describe daemonset cilium"),
+    may_be_effect=True,
 )
 def test_one_cilium_agent_runs_on_each_node(
     kube: ApiClient, cluster: Cluster, record: Record
@@ -245,6 +251,7 @@ def test_one_cilium_agent_runs_on_each_node(
     hint=Diagnose(
         "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
     ),
+    may_be_effect=True,
 )
 def test_one_kube_proxy_runs_on_each_node(
     kube: ApiClient, cluster: Cluster, record: Record

@@ -197,14 +197,16 @@ def test_an_agent_serves_each_control_plane(
     nodes = {node.metadata.name: node for node in core.list_node().items}
     record_pod_nodes(record, "agents", pods)
     pods = exclude_replaced_pods(pods)
-    with softly(hint=Diagnose("kubectl -n kube-system describe daemonset cilium")):
+    hint = Diagnose("kubectl -n kube-system describe daemonset cilium")
+    with softly(hint=hint, may_be_effect=True):
         assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
         assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.control_planes)
 
     # The operator removes this taint once the agent can serve pods, which may be after it is Ready.
     not_ready = "node.cilium.io/agent-not-ready"
     for name in (server.name for server in cluster.control_planes):
-        with softly(name, SHOW_CILIUM_LOGS if name in nodes else Diagnose("kubectl get nodes")):
+        hint = SHOW_CILIUM_LOGS if name in nodes else Diagnose("kubectl get nodes")
+        with softly(name, hint, may_be_effect=True):
             assert name in nodes, f"{name} is not registered"
             taints = [taint.key for taint in nodes[name].spec.taints or []]
             assert not_ready not in taints, f"{name} still has the taint {not_ready}"
@@ -216,6 +218,7 @@ def test_an_agent_serves_each_control_plane(
     assert_after_cilium_starts,
     until="the Cilium operator runs",
     hint=Diagnose("kubectl -n kube-system describe deployment cilium-operator"),
+    may_be_effect=True,
 )
 def test_the_operator_runs(kube: ApiClient, record: Record) -> None:
     """Runbook E: `get pods -l io.cilium/app=operator` → Running+Ready.

@@ -148,6 +148,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     until="the CSI driver runs",
     then=assert_csi_rolled_out,
     hint=Diagnose("helm -n kube-system status ceph-csi-rbd"),
+    may_be_effect=True,
 )
 def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook F2: `kubectl -n kube-system get pods -l app=ceph-csi-rbd` → all Running.
@@ -167,7 +168,7 @@ def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) 
     assert plugins, "no CSI pod has the label component=nodeplugin"
     check_softly(assert_pods_ready, others, "Ceph CSI")
     check_softly(assert_pods_ready, plugins, "CSI node plugin")
-    with softly():
+    with softly(may_be_effect=True):
         assert "provisioner" in components, "no CSI pod has the label component=provisioner"
     with softly(hint=Diagnose(plugin_hint)):
         assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)

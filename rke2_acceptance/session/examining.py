@@ -113,11 +113,14 @@ class Examiner:
 
     def _record(self, attempt: GateAttempt, explanations: Sequence[Explanation]) -> None:
         """Store the explanations in the attempt's facts, if there are any."""
-        from rke2_acceptance.session.gate_advice import add_role
+        from rke2_acceptance.operations.health.advice import refer_to_role
+        from rke2_acceptance.session.gate_advice import is_bringing_up
 
+        is_bring_up = is_bringing_up(self.run, attempt)
         rows = []
         for row in explanations:
-            fix = add_role(self.run, attempt, row.fix, [row.node, *row.hosts[:1]])
+            nodes = [row.node, *row.hosts[:1]]
+            fix = refer_to_role(row.fix, self.run.cluster, nodes, is_bring_up=is_bring_up)
             rows.append(msgspec.structs.replace(row, fix=fix))
         if rows:
             attempt.facts[EXPLANATIONS] = serialize_explanations(rows)
@@ -156,7 +159,7 @@ class Examiner:
         from rke2_acceptance.session.gate_causes import CauseFinder
 
         run = self.run
-        findings = split_into_findings(error)
+        findings = attempt.get_findings(error)
         explanations: list[Explanation] = []
         if attempt.gate.symptom_of and not run.cluster.is_api_only:
             self._cause_finder = self._cause_finder or CauseFinder(

@@ -10,26 +10,22 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.findings import (
-    Fix,
-    format_findings,
-    split_into_findings,
-)
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient, prefetch
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.operations.health.advice import prepare_advice
 from rke2_acceptance.operations.health.examination.examine import examine_nodes
 from rke2_acceptance.operations.health.examination.gate_causes import (
     MAX_WORKERS,
     Causes,
     query_causes,
 )
-from rke2_acceptance.operations.health.repair_filter import filter_findings
 from rke2_acceptance.records.applylog.explanations import CAUSES, Explanation
 from rke2_acceptance.session.cause_matching import list_subjects, match_causes
+from rke2_acceptance.session.gate_advice import is_bringing_up
 from rke2_acceptance.session.records import serialize_finding
 
 if TYPE_CHECKING:
@@ -76,11 +72,10 @@ class CauseFinder:
         Returns:
             The findings that still need an examination, and the explanations of the causes.
         """
-        findings = split_into_findings(error)
-        message = str(error)
+        findings = attempt.get_findings(error)
         is_inconclusive = isinstance(error, InconclusiveError)
         # A consequence, such as an exposed credential, must head a card of its own.
-        has_consequence = getattr(message, "consequence", "")
+        has_consequence = getattr(str(error), "consequence", "")
         if has_consequence or not (is_inconclusive or isinstance(error, CheckFailedError)):
             return findings, []
         # The transport's own findings already name their cause, and a login must not be repeated.
@@ -94,7 +89,7 @@ class CauseFinder:
             is_inconclusive=is_inconclusive,
         )
         explanations = self._record(attempt, match.causes, self._causes)
-        error.args = (format_findings(match.linked, since=getattr(message, "since", "")),)
+        attempt.set_findings(error, match.linked)
         return match.unexplained, explanations
 
     def _measure(
@@ -159,16 +154,17 @@ class CauseFinder:
         ctx = self._create_context(self.run.client)
         entries = []
         explanations = []
-        for cause in filter_findings(used, ctx, may_send=may_send):
+        is_bring_up = is_bringing_up(self.run, attempt)
+        for cause in prepare_advice(used, ctx, may_send=may_send, is_bring_up=is_bring_up):
             rows = self._explanations.get(cause.id, [])
             # The same fault on several nodes is one cause, unless their suspects differ.
             parts = [cause.observed.replace(cause.where, ""), *(row.suspect for row in rows)]
             if cause.fix and cause.diagnose:
-                # The log has only one hint for each finding.
+                # These commands are shown with those of the examination.
                 commands = tuple(adapt_advice(cluster, step) for step in cause.diagnose)
                 rows = [*rows, Explanation(cause.where, diagnose=commands, findings=(cause.id,))]
-            hint = Fix("\n".join(cause.fix)) if cause.fix else cause.hint
-            stored = cause.copy_with(cause=cause.cause or " ".join(parts), hint=hint)
+            stored = cause.copy_with(diagnose=()) if cause.fix else cause
+            stored = stored.copy_with(cause=cause.cause or " ".join(parts))
             entries.append(serialize_finding(stored, cluster, has_links=True))
             explanations += rows
         if entries:

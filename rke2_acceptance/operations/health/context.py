@@ -17,8 +17,8 @@ from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.operations.health import policy, removed_parts, rolls
+from rke2_acceptance.operations.health.advice import prepare_advice
 from rke2_acceptance.operations.health.permissions import explain_refusal
-from rke2_acceptance.operations.health.repair_filter import filter_findings
 from rke2_acceptance.operations.health.sandboxes import attribute_to_cni
 from rke2_acceptance.operations.health.scaling import excuse_scaling
 from rke2_acceptance.operations.health.skipped import excuse_skipped
@@ -326,7 +326,7 @@ class HealthContext(Context):
             findings = attribute_to_cni(findings, self)
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         # Nothing after the filter may add advice.
-        findings = filter_findings(findings, self)
+        findings = prepare_advice(findings, self)
         findings = [policy.adapt_commands(finding, self.cluster) for finding in findings]
         return _prepare_findings(policy.merge_findings(findings), self.history, self.now)
 

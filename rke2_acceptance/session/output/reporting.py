@@ -16,7 +16,7 @@ from rke2_acceptance.records.applylog.describe import Attestation, format_eviden
 from rke2_acceptance.session.checks import subprocesses
 from rke2_acceptance.session.marks import IS_NESTED
 from rke2_acceptance.session.order.accepted_gates import find_lasting_acceptance
-from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_error
+from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.records import keep_first_and_last_results
 
@@ -47,7 +47,7 @@ def annotate_report(
         report.outcome = "skipped"
         report.longrepr = (path, (line or 0) + 1, sanitize_output(reason))
     elif report.failed and report.when in attempt.errors:
-        message = format_error(attempt.errors[report.when], is_custom=attempt.gate.is_user_code)
+        message = attempt.describe(attempt.errors[report.when])
         report.longrepr = sanitize_output(
             truncate_explanation("\n".join(format_explanation(attempt, verdict, message)))
         )

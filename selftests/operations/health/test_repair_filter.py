@@ -32,6 +32,7 @@ from rke2_acceptance.operations.health.repair_filter import (
 )
 from rke2_acceptance.records.applylog.explanations import join_restart
 from rke2_acceptance.session.gate_advice import filter_gate_advice
+from rke2_acceptance.session.outcomes import GateAttempt
 from selftests.operations.health.harness import load_example
 
 CLUSTER = load_example("load-balancer")
@@ -339,6 +340,10 @@ def test_the_advice_of_a_gate_is_filtered(world, monkeypatch, changes, is_withhe
     ledger = SimpleNamespace(read=lambda: SimpleNamespace(open_restore=None))
     run = SimpleNamespace(cluster=CLUSTER, client=world.client, graph=graph, ledger=ledger)
     error = case.error(format_findings([Finding("down", hint=Fix("start it"))], "STOP", "for 5 s"))
-    filter_gate_advice(run, SimpleNamespace(gate=case, facts=case.facts), error)
+    case.is_user_code = False
+    case.is_declared = False
+    attempt = GateAttempt(case, None, case.id, None, facts=case.facts)
+    filter_gate_advice(run, attempt, error)
+    assert str(error) == "STOP: down; next: start it; for 5 s"
     advice = FOLLOW_THE_RESTORE if is_withheld else "start it"
-    assert str(error) == f"STOP: down; next: {advice}; for 5 s"
+    assert attempt.describe(error) == f"STOP: down; next: {advice}; for 5 s"

@@ -12,8 +12,8 @@ from rke2_acceptance.cluster.queries.known_causes import get_cause, list_causes
 from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.setting_keys import FORMS
 from rke2_acceptance.components.nodes.startup import StartupSettings
+from rke2_acceptance.operations.health.advice import refer_to_role
 from rke2_acceptance.operations.health.repair_filter import Situation, filter_repair
-from rke2_acceptance.operations.health.role_advice import refer_to_role
 
 CLUSTER = SimpleNamespace(
     has=lambda _: True,

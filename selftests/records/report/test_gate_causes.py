@@ -21,6 +21,7 @@ from rke2_acceptance.records.report.layout import format_card, format_cards
 from rke2_acceptance.session.cause_matching import has_split_etcd
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.gate_causes import CauseFinder
+from rke2_acceptance.session.outcomes import GateAttempt
 from rke2_acceptance.session.records import serialize_findings
 from selftests.components.gate_runner import run_gate
 from selftests.operations.health.harness import reply
@@ -95,12 +96,12 @@ def run_and_examine(examiner, key):
     if outcome.verdict == "PASS":
         return None
     error = (CheckFailedError if outcome.verdict == "FAIL" else InconclusiveError)(outcome.text)
-    attempt = SimpleNamespace(
-        gate=get_gate(gate_id), node=cluster.node(node) if node else None, facts={}
+    attempt = GateAttempt(
+        get_gate(gate_id), cluster.node(node) if node else None, key, datetime.now(UTC)
     )
     examiner.explain_failure(attempt, error)
-    assert str(error) == outcome.text
-    found = serialize_findings(str(error), cluster, has_links=True)
+    assert attempt.describe(error) == outcome.text
+    found = serialize_findings(attempt.describe(error), cluster, has_links=True)
     return create_record(gate_id, found, outcome.verdict, node=node or None, facts=attempt.facts)
 
 

@@ -1,13 +1,30 @@
-"""Refers a repair of RKE2's settings to the Ansible role that writes them in a runbook cluster."""
+"""Prepares the advice of gates and health checks: filters it, and refers to the Ansible role."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Role
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Fix, reword
+from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword
 from rke2_acceptance.common.findings.repairs import Edit, Effect
-from rke2_acceptance.operations.health.repair_filter import Withheld
+from rke2_acceptance.operations.health.repair_filter import Withheld, filter_findings
 from rke2_acceptance.records.applylog.explanations import only_restarts
+
+
+def prepare_advice(
+    findings: Iterable[Finding], ctx: Context, *, may_send: bool = True, is_bring_up: bool = False
+) -> list[Finding]:
+    """Return the findings with the advice for their cards."""
+    prepared = []
+    for finding in filter_findings(findings, ctx, may_send=may_send):
+        nodes = finding.where.split(", ")
+        fix = refer_to_role(finding.fix, ctx.cluster, nodes, is_bring_up=is_bring_up)
+        prepared.append(finding if fix == finding.fix else finding.copy_with(fix=fix))
+    return prepared
+
+
+class _RoleNote(Fix):
+    """The step that names the role."""
 
 
 def refer_to_role(
@@ -19,7 +36,8 @@ def refer_to_role(
     restores decide themselves when a node may restart.
     """
     edits = {step.edits for step in steps if isinstance(step, Fix) and step.edits}
-    if not edits or not cluster.has(Part.RUNBOOK_SITE):
+    has_note = any(isinstance(step, _RoleNote) for step in steps)
+    if has_note or not edits or not cluster.has(Part.RUNBOOK_SITE):
         return steps
     roles = {node.role for node in cluster.nodes if node.name in nodes} or set(Role)
     if edits <= {Edit.SERVER_SETTING, Edit.FIXED_SETTING}:
@@ -27,7 +45,8 @@ def refer_to_role(
     names = sorted("rke2-agent" if role is Role.WORKER else "rke2-server" for role in roles)
     variables = f"the {' or '.join(names)} role's variables"
     if not is_bring_up:
-        return (*steps, Fix(f"If you change a setting, also correct {variables}.", Effect.HARMLESS))
+        note = f"If you change a setting, also correct {variables}."
+        return (*steps, _RoleNote(note, Effect.HARMLESS))
     steps = tuple(reword(step, step.replace(getattr(step, "location", ""), "")) for step in steps)
     corrections = (steps[0], *(step for step in steps[1:] if not only_restarts(step)))
     if Edit.FIXED_SETTING in edits:
@@ -36,9 +55,9 @@ def refer_to_role(
             f"{variables}. If it has started with the wrong value, agree on a rollback with "
             "the lead."
         )
-        return (*corrections, Fix(note, Effect.HARMLESS))
+        return (*corrections, _RoleNote(note, Effect.HARMLESS))
     if edits == {Edit.IN_PART} or any(isinstance(step, Withheld) for step in steps):
         note = f"Change no setting of RKE2 by hand. If one is wrong, correct {variables}."
-        return (Fix(note, Effect.HARMLESS), *steps)
+        return (_RoleNote(note, Effect.HARMLESS), *steps)
     advice = f"Correct {variables} and apply it again, to one node at a time:"
-    return (Fix(advice, Effect.STOPS_NODE), *corrections)
+    return (_RoleNote(advice, Effect.STOPS_NODE), *corrections)

@@ -8,13 +8,14 @@ from enum import IntEnum, StrEnum
 from operator import not_
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar
 
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Limits
-    from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
+    from rke2_acceptance.common.findings.repairs import Edit, Precondition
 
 T = TypeVar("T")
 
@@ -89,6 +90,13 @@ class Fix(str):  # noqa: SLOT000
         return fix
 
 
+class MixedHint(str):  # noqa: SLOT000
+    """A hint whose first `diagnose_lines` lines only read, and whose others are a `repair`."""
+
+    diagnose_lines: int = 0
+    repair: Fix = Fix()
+
+
 def declare_steps(effect: Effect, *steps: str) -> tuple[Fix, ...]:
     """Return steps that all have this effect, or that make no sense without one that has it."""
     return tuple(Fix(step, effect) for step in steps)
@@ -96,7 +104,7 @@ def declare_steps(effect: Effect, *steps: str) -> tuple[Fix, ...]:
 
 def reword(hint: str, text: str) -> str:
     """Return the text with the hint's label and declarations, which string operations drop."""
-    if not isinstance(hint, Fix | Diagnose):
+    if not isinstance(hint, Fix | Diagnose | MixedHint):
         return text
     reworded = type(hint)(text)
     vars(reworded).update(vars(hint))
@@ -112,20 +120,42 @@ def get_hint_label(hint: str) -> str:
     return next((label for label, kind in HINT_TYPES.items() if isinstance(hint, kind)), "next")
 
 
+def _join_repair(steps: tuple[str, ...]) -> Fix:
+    """Return the steps as one repair, which is withheld whenever one of them would be."""
+    fixes = [step if isinstance(step, Fix) else Fix(step) for step in steps]
+    effects = {effect for fix in fixes for effect in fix.effects}
+    if not all(fix.effects for fix in fixes):
+        effects.discard(Effect.HARMLESS)
+    return Fix(
+        "\n".join(steps),
+        *effects,
+        requires=dict.fromkeys(required for fix in fixes for required in fix.requires),
+        otherwise=next((fix.otherwise for fix in fixes if fix.otherwise), ""),
+        edits=next((fix.edits for fix in fixes if fix.edits), None),
+    )
+
+
 def _join_steps(diagnose: tuple[str, ...], fix: tuple[str, ...]) -> str:
     """Return the steps as one hint, which is labelled if they are all of one kind."""
-    hint = "\n".join((*diagnose, *fix))
-    if diagnose and fix:
-        return hint
-    return Fix(hint) if fix else Diagnose(hint)
+    if not fix:
+        return Diagnose("\n".join(diagnose))
+    if not diagnose:
+        return _join_repair(fix)
+    hint = MixedHint("\n".join((*diagnose, *fix)))
+    hint.diagnose_lines = sum(step.count("\n") + 1 for step in diagnose)
+    hint.repair = _join_repair(fix)
+    return hint
 
 
 def _split_hint(hint: str) -> dict[str, tuple[str, ...]]:
     """Return the steps of a hint as the attributes `diagnose` and `fix`."""
-    steps = tuple(filter(None, hint.split("\n")))
-    if isinstance(hint, Fix):
-        return {"diagnose": (), "fix": tuple(reword(hint, step) for step in steps)}
-    return {"diagnose": steps, "fix": ()}
+    lines = hint.split("\n")
+    count = 0 if isinstance(hint, Fix) else getattr(hint, "diagnose_lines", len(lines))
+    repair = hint.repair if isinstance(hint, MixedHint) else hint
+    return {
+        "diagnose": tuple(filter(None, lines[:count])),
+        "fix": tuple(reword(repair, line) for line in lines[count:] if line),
+    }
 
 
 class Level(StrEnum):
@@ -392,6 +422,13 @@ class Wait(Protocol):
             InconclusiveError: The last sample could not be taken.
         """
         ...
+
+
+def add_alternative(finding: Finding, step: str) -> Finding:
+    """Return the finding with a last step that changes nothing, such as an option to go on."""
+    if finding.fix:
+        return finding.copy_with(fix=(*finding.fix, Fix(step, Effect.HARMLESS)))
+    return finding.copy_with(hint=reword(finding.hint, f"{finding.hint}\n{step}".lstrip()))
 
 
 def get_level(finding: str) -> Level:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
+    add_alternative,
 )
 
 if TYPE_CHECKING:
@@ -49,5 +50,4 @@ def offer_acceptance(finding: str, gate_id: str, scope: str) -> str:
     is_one_object = finding.where and " " not in finding.where
     name = f"{gate_id}={finding.where}" if is_one_object else gate_id
     step = f"to accept it for this {scope}, add --accept={shlex.quote(f'{name}: REASON')}"
-    hint = type(finding.hint)("\n".join(filter(None, (finding.hint, step))))
-    return finding.copy_with(hint=hint)
+    return add_alternative(finding, step)

@@ -12,7 +12,13 @@ from rke2_acceptance.cluster.inventory.health_checks import (
     find_check,
 )
 from rke2_acceptance.cluster.queries.context import WARNINGS, Context, collect_findings
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level, require_no_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Findings,
+    Level,
+    require_no_findings,
+    reword,
+)
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.messages.text import sanitize
@@ -136,7 +142,7 @@ def _sanitize(finding: Finding) -> Finding:
         cause=cause,
         details=clean(finding.details),
         diagnose=clean(finding.diagnose, _MAX_COMMAND_LENGTH),
-        fix=clean(finding.fix, _MAX_COMMAND_LENGTH),
+        fix=tuple(reword(step, sanitize(step, _MAX_COMMAND_LENGTH)) for step in finding.fix),
         symptom_of=clean(finding.symptom_of),
         suspects=clean(finding.suspects),
     )

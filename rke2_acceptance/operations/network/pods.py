@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.schema.keys import DEFAULT_IMAGES
 from rke2_acceptance.cluster.queries.context import node_cause
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Fix,
+    Level,
+    reword,
+)
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.events import Event, Events
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
@@ -252,7 +258,7 @@ def describe_untested_pod(
     reason = Finding(explain_pod_state(pod, get_image(sandbox.cluster)))
     hint = reason.hint or Diagnose(f"kubectl describe node {node}")
     if isinstance(hint, Fix):
-        hint = Fix(f"{hint} under the key `network` or with --network-image=IMAGE")
+        hint = reword(hint, f"{hint} under the key `network` or with --network-image=IMAGE")
     state = f" ({excerpt(pod.reason)})" if pod and pod.reason else ""
     return Finding(
         f"{node} was not tested, because its test pod {problem}{state}",

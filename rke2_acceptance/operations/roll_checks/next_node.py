@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Findings,
     Fix,
     Level,
+    add_alternative,
 )
 from rke2_acceptance.cluster.queries.kube.named_objects import format_kubectl
 from rke2_acceptance.common.messages.text import format_count, sanitize
@@ -166,7 +167,7 @@ def _offer_skip(finding: str, heartbeat: Heartbeat) -> str:
     if not isinstance(finding, Finding) or (heartbeat.node and heartbeat.node.is_ready):
         return finding
     step = f"if it will not come back, add {format_skip_option(heartbeat.name)}"
-    return finding.copy_with(hint=f"{finding.hint}\n{step}".strip())
+    return add_alternative(finding, step)
 
 
 def check_etcd_members(roll: RollContext) -> Query[Findings]:

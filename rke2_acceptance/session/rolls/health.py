@@ -274,12 +274,13 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
         advice = f"to accept it for this roll, add {options}"
     if main.cause == node_cause(main.where):
         advice = f"to go on without this node, add {format_skip_option(main.where)}\n{advice}"
-    steps = (*main.diagnose, *list_further_steps(main), *list_shown_repair_steps(main))
-    return Finding(
+    diagnose = (*main.diagnose, *list_further_steps(main))
+    fix = list_shown_repair_steps(main)
+    finding = Finding(
         f"{main.code}: {main.headline}",
         where=main.where,
         details=details,
-        hint="\n".join((*steps, advice)),
+        code=main.code,
         cause=main.cause,
         remaining={
             f"{member.where}: {unit}": count
@@ -287,6 +288,8 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
             for unit, count in member.remaining
         },
     )
+    hint = "\n".join((*diagnose, *fix, advice))
+    return finding.copy_with(hint=hint, diagnose=diagnose, fix=fix)
 
 
 def _format_option(finding: Finding) -> str:

@@ -7,7 +7,12 @@ from dataclasses import dataclass, replace
 from operator import not_
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Findings,
+    Level,
+    add_alternative,
+)
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
 from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.polling import poll_until
@@ -90,7 +95,7 @@ class RollNetworkTest:
             return finding
         before = f"{rules.format_before_arguments(roll.state)} --no-network"
         step = f"to go on without the network test: {self.request.format_command(before)}"
-        return finding.copy_with(hint="\n".join(filter(None, (finding.hint, step))))
+        return add_alternative(finding, step)
 
     def remove_test_pods(self, roll: RollContext) -> None:
         """Remove the namespaces of tests that have ended, and any with a pod on the step's node.

@@ -24,7 +24,10 @@ from rke2_acceptance.common.findings.catalog import load_catalog
 from rke2_acceptance.common.findings.repairs import Effect, Precondition, describe_conditions
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
+from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.operations.disruption.acceptances import offer_acceptance
 from rke2_acceptance.operations.health import repair_filter
+from rke2_acceptance.operations.health.policy import adapt_commands
 from rke2_acceptance.operations.health.repair_filter import (
     Situation,
     filter_findings,
@@ -33,6 +36,7 @@ from rke2_acceptance.operations.health.repair_filter import (
 from rke2_acceptance.records.applylog.explanations import join_restart
 from rke2_acceptance.session.gate_advice import filter_gate_advice
 from rke2_acceptance.session.outcomes import GateAttempt
+from rke2_acceptance.session.rolls.health import _report
 from selftests.operations.health.harness import load_example
 
 CLUSTER = load_example("load-balancer")
@@ -175,6 +179,31 @@ def test_an_undeclared_step_inherits_only_the_disruptive_effects_of_its_code():
 
     assert list_effects("H1.expiry") == [{Effect.STOPS_NODE}, {Effect.HARMLESS}]
     assert list_effects("H11.disk") == [set(), {Effect.HARMLESS}]
+
+
+@pytest.mark.parametrize("diagnose", [(), ("Read the log.",)])
+@pytest.mark.parametrize(
+    "derive",
+    [
+        lambda finding: Finding("other", hint=finding.hint),
+        lambda finding: finding.copy_with(hint=adapt_advice(CLUSTER, finding.hint)),
+        lambda finding: adapt_commands(finding, CLUSTER),
+        lambda finding: offer_acceptance(finding, "next.api", "roll"),
+        lambda finding: _report([finding])[0],
+    ],
+    ids=["copied", "paths", "commands", "acceptance", "roll"],
+)
+def test_a_derived_finding_keeps_the_effects_of_its_repair(diagnose, derive):
+    finding = Finding("broken", code="H11.disk", diagnose=diagnose, fix=(FREE_SPACE, RESTART))
+    derived = derive(finding)
+    assert derived.diagnose == diagnose
+    assert RESTART in filter_repair(derived.fix, SAFE)
+    assert RESTART not in filter_repair(derived.fix, WITHOUT_QUORUM)
+
+
+def test_a_joined_repair_is_not_harmless_if_a_step_is_undeclared():
+    hint = Finding("broken", fix=(FREE_SPACE, "Do it.")).hint
+    assert filter_repair([hint], RESTORING) == (FOLLOW_THE_RESTORE,)
 
 
 def test_a_restart_shares_the_line_of_its_correction():

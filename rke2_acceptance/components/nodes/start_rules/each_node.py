@@ -45,8 +45,8 @@ def _locate(finding: Finding, names: list[str]) -> Finding:
     located = Finding(finding, where=finding.where or ", ".join(names))
     if not finding.hint or finding.level is Level.UNKNOWN:
         return located
-    hint = f"on {format_first_names(names, _MAX_NAMES)}: {finding.hint}"
-    return located.copy_with(hint=reword(finding.hint, hint))
+    hint = reword(finding.hint, f"on {format_first_names(names, _MAX_NAMES)}: {finding.hint}")
+    return located.copy_with(hint=hint)
 
 
 def list_findings(result: Findings | Unknown) -> Iterable[Finding]:

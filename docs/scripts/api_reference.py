@@ -46,17 +46,12 @@ SECTIONS = {
     ),
 }
 _DESCRIBED_MEMBERS = {
-    "Gate": (
-        "id phase title section stop short_title scope drill needs_authorization attested creates "
-        "depends_on blocks_next_phase about_cluster deviation requires queries reads"
-    ),
+    "Gate": "id phase title scope drill needs_authorization attested creates depends_on requires",
     "Context": (
         "cluster check now wait limits query record warn isolate for_each_node evaluate require "
         "require_eventually"
     ),
-    "HealthContext": (
-        "includes leave_out applies measure_growth exchange_sample measure_duration require"
-    ),
+    "HealthContext": "leave_out applies measure_growth measure_duration require",
     "Cluster": (
         "name versions bastion nodes network keepalived limits images names has admin_host "
         "api_endpoint etcd_nodes api_servers control_planes workers first_control_plane node"
@@ -77,7 +72,10 @@ _DESCRIBED_MEMBERS = {
         "wait_until_passes pause require_throughout change"
     ),
     "Undo": "node command effect after run gate command_timeout retry_interval stops_steps",
-    "AvailabilityMonitor": "sampling require_stable_baseline mark stop_and_measure",
+    "Step": "title node argv timeout mode script",
+    "AllowedGap": "cause at within longest",
+    "AvailabilityMonitor": "mark",
+    "Fix": "effects requires otherwise",
 }
 """The members that authors of tests need. Other classes have all their members described."""
 _SUPPORTING_TYPES_HEADER = """\

@@ -24,7 +24,7 @@ _PAGE_HEADER = """\
 # Findings
 
 The output shows a code, such as `H11.memory`, for each finding. This page says what each code
-means and how to repair the problem. `rke2-acceptance explain H11.memory` explains one code.
+means, with its repair below it. `rke2-acceptance explain H11.memory` explains one code.
 
 - A finding that is marked **warning** does not fail its check. The mark **UNKNOWN** means that the
   check was inconclusive.
@@ -139,9 +139,9 @@ def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str
             description += f" {limit}"
         repair = entry.repair
         if earlier_code := _find_earlier_code(repair, code, first_codes):
-            repair = f"The same as for `{earlier_code}`."
+            repair = f"Repair it as for `{earlier_code}`."
         mark = _MARKS.get(entry.limit, "")
-        yield f"**`{code}`**{mark}: {description}\n\n- Repair: {repair}\n"
+        yield f"**`{code}`**{mark}: {description}\n\n- {repair}\n"
 
 
 def _find_earlier_code(text: str, code: str, first_codes: dict[str, str]) -> str | None:
@@ -160,7 +160,7 @@ def _render_host_rules() -> Iterator[str]:
         for code, rule in HOST_RULES.items():
             if (rule.before_start, rule.running) == levels:
                 meaning = format_sentence(rule.summary)
-                yield f"**`preflight.{code}`**: {meaning}\n\n- Repair: {rule.repair}\n"
+                yield f"**`preflight.{code}`**: {meaning}\n\n- {rule.repair}\n"
 
 
 def _format_limit(entry: CatalogEntry) -> str:

@@ -36,8 +36,8 @@ only if another member was already down.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 
-Established connections outlive a new firewall rule, so the ports are tested with new ones. The \
-gates C.1, C.2 and P1 do that between the servers, and health warns with `H35.port-blocked`.
+The gates C.1, C.2 and P1 also test the ports between the servers, and health warns with \
+[`H35.port-blocked`](findings.md#h35-api-servers).
 
 If a drill cannot measure an obstacle, it goes on with a note. The first two rows are exceptions: \
 only a plain drill goes on without their answer.

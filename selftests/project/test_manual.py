@@ -96,7 +96,7 @@ def test_decision_numbers_are_unique_and_sorted():
 
 
 def test_each_trap_names_its_report_and_its_test():
-    rows = PAGES["docs/development/known-traps.md"].split("---|\n")[1].splitlines()
+    rows = re.findall(r"(?m)^\| (?!Reports ).*", PAGES["docs/development/known-traps.md"])
     assert rows
     for row in rows:
         match = re.fullmatch(r"\| \S+/\S+#\d+.+\| `(\S+)` \|", row)

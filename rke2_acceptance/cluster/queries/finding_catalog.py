@@ -1,8 +1,14 @@
 """Gives a finding without repair steps of its own those of its entry in the catalogue."""
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
-from rke2_acceptance.common.findings.catalog import find_entry
+from rke2_acceptance.common.findings.catalog import find_entry, load_catalog
 from rke2_acceptance.common.findings.repairs import Effect
+
+
+def get_repair(code: str) -> Fix:
+    """Return the repair of a health finding, for a gate that has found the same fault."""
+    entry = load_catalog()[code]
+    return Fix(entry.repair, *entry.effects)
 
 
 def list_repair_steps(finding: Finding) -> tuple[str, ...]:

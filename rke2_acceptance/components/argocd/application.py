@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import UNSET
 
 from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -36,6 +37,12 @@ from rke2_acceptance.components.argocd.cli import (
     get_argocd_namespace,
     quote_error,
 )
+from rke2_acceptance.components.argocd.errors import (
+    COMPARISON_ERRORS,
+    SYNC_ERRORS,
+    add_known_error,
+    find_known_error,
+)
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 
 if TYPE_CHECKING:
@@ -46,6 +53,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.host.clocks import Skew
 
 _DEFAULT_SOURCE_PATH = "kubernetes/platform"
+_MAX_RESOURCES = 3
 _COMMIT_SHA = re.compile(r"[0-9a-f]{7,64}")
 _IN_CLUSTER_DESTINATIONS = frozenset({"https://kubernetes.default.svc", "in-cluster"})
 """The URL and the name by which a destination refers to Argo CD's own cluster."""
@@ -134,10 +142,7 @@ def check_root_application(
     hint = format_argocd_hint(cluster, "app", "get", application.name, "--refresh")
     findings = (
         *_check_spec_matches_inventory(application, cluster),
-        *(
-            Finding(reason, hint=Diagnose(hint))
-            for reason in _check_synced_and_healthy(application)
-        ),
+        *(Finding(finding, diagnose=[hint]) for finding in _check_synced_and_healthy(application)),
     )
     return findings or combine_findings((), _check_status_is_recent(application, cluster, clock))
 
@@ -157,7 +162,8 @@ def _check_spec_matches_inventory(application: Application, cluster: Cluster) ->
     """Yield a finding for each Argo CD Application setting that is not as expected."""
     names, spec, automated = cluster.names, application.spec, application.spec.sync_policy.automated
     apply = "kubectl apply -f kubernetes/gitops/app.root.yaml"
-    build_finding = partial(PermanentFinding, hint=Fix(apply))
+    advice = f"find out why it differs, because the next sync prunes what Git lacks; then: {apply}"
+    build_finding = partial(PermanentFinding, hint=Fix(advice))
     (repository,) = require_inventory_names(cluster, "infrastructure_repository")
     if len(spec.sources) > 1:
         yield build_finding(f"{application} has {len(spec.sources)} sources", expected="expected 1")
@@ -190,18 +196,19 @@ def _check_spec_matches_inventory(application: Application, cluster: Cluster) ->
         yield PermanentFinding(message, hint=Fix(f"check its finalizers, then: {apply}"))
 
 
-def _check_synced_and_healthy(application: Application) -> Iterator[str]:
+def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
     """Yield findings unless the Argo CD Application is Synced and Healthy."""
     sync, health = application.status.sync, application.status.health.status
+    # An error comes first, because the states below follow from it.
+    errors = [row for row in application.status.conditions if row.type.endswith("Error")]
+    for error in errors:
+        finding = Finding(f"{application} has a {excerpt(error.type)}")
+        yield explain_condition(finding, application, error.type, error.message)
     if sync.status != "Synced":
         state = excerpt(sync.status) if sync.status else "not compared yet"
         last_sync = application.operation
-        details = (
-            describe_sync(last_sync)
-            if last_sync and (last_sync.running or last_sync.failed)
-            else []
-        )
-        yield Finding(f"{application} is {state}", expected="expected Synced", details=details)
+        finding = Finding(f"{application} is {state}", expected="expected Synced")
+        yield explain_sync(finding, last_sync) if last_sync and not errors else finding
     elif (
         sync.compared_to is not UNSET
         and (compared_source := sync.compared_to.source) != application.spec.source
@@ -212,14 +219,11 @@ def _check_synced_and_healthy(application: Application) -> Iterator[str]:
         yield Finding(f"{application} is Synced to an outdated source", details=[source])
     if health != "Healthy":
         yield Finding(
-            f"{application}: its health is {excerpt(health)}", expected="expected Healthy"
+            f"{application}: its health is {excerpt(health)}",
+            expected="expected Healthy",
+            details=describe_unhealthy_resources(application),
+            hint=get_repair("H27.unhealthy") if health == "Degraded" else "",
         )
-    for condition in application.status.conditions:
-        if condition.type.endswith("Error"):
-            yield Finding(
-                f"{application} has a {excerpt(condition.type)}",
-                details=[quote_error(condition.message)],
-            )
 
 
 def _check_status_is_recent(
@@ -332,12 +336,9 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
     elif last_sync is None:
         yield Finding(f"{application} was never synced", hint=hint, may_be_effect=True)
     elif last_sync.failed:
-        yield PermanentFinding(
-            f"{subject} is {last_sync.phase}",
-            details=describe_sync(last_sync),
-            hint=hint,
-            may_be_effect=True,
-        )
+        finding = explain_sync(Finding(f"{subject} is {last_sync.phase}"), last_sync)
+        # Another sync is enough if this one was terminated, but not if it had an error.
+        yield PermanentFinding(finding, fix=(*finding.fix, hint), may_be_effect=True)
     elif last_sync.phase != "Succeeded":
         yield Finding(f"{subject} is {excerpt(last_sync.phase)}", expected="expected Succeeded")
     elif last_sync.order.sync.dry_run:
@@ -372,9 +373,47 @@ def describe_sync(sync: Operation) -> list[str]:
     """Return the sync's message, and the first failed object that the message does not explain."""
     details = [quote_error(sync.message)] if sync.message else []
     for result in sync.result.resources:
-        if result.hook_phase in {"Failed", "Error"} and result.message not in sync.message:
+        if result.has_failed and result.message not in sync.message:
             return [*details, f"{excerpt(str(result))} failed: {quote_error(result.message)}"]
     return details
+
+
+def explain_sync(finding: Finding, sync: Operation) -> Finding:
+    """Add the messages and the repair of a sync that has failed or is still running."""
+    if not (sync.running or sync.failed):
+        return finding
+    finding = finding.copy_with(details=(*describe_sync(sync), *finding.details))
+    messages = [result.message for result in sync.result.resources if result.has_failed]
+    is_about_git = sync.message.startswith("ComparisonError")
+    known_errors = COMPARISON_ERRORS if is_about_git else SYNC_ERRORS
+    if known := find_known_error(" ".join([*messages[:1], sync.message]), known_errors):
+        return add_known_error(finding, known)
+    has_error = bool(messages) and sync.message != "Operation terminated"
+    return Finding(finding, hint=get_repair("H27.sync-failed")) if has_error else finding
+
+
+def explain_condition(
+    finding: Finding, application: Application, condition_type: str, message: str
+) -> Finding:
+    """Add the message and the repair of one of the Application's error conditions."""
+    sync = application.operation
+    if condition_type == "SyncError" and sync and sync.failed and sync.message:
+        # The condition only repeats the sync's message, without the resource that has failed.
+        return explain_sync(finding, sync)
+    finding = Finding(finding, details=[quote_error(message)])
+    known = find_known_error(message, SYNC_ERRORS)
+    if condition_type == "SyncError":
+        return add_known_error(Finding(finding, hint=get_repair("H27.sync-failed")), known)
+    return add_known_error(finding, known or find_known_error(message, COMPARISON_ERRORS))
+
+
+def describe_unhealthy_resources(application: Application) -> list[str]:
+    """Return the messages of the first resources that are not Healthy, if Argo CD stores them."""
+    return [
+        f"{excerpt(str(item))}: {quote_error(item.health.message or item.health.status)}"
+        for item in application.status.resources
+        if item.health.status not in {"", "Healthy"}
+    ][:_MAX_RESOURCES]
 
 
 def summarize_last_sync(application: Application) -> dict[str, Any]:

@@ -63,7 +63,7 @@ _VERSION_LINE: Final = re.compile(r"(?P<who>argocd|argocd-server): (?P<version>v
 _LOGGED_OUT: Final = re.compile(
     r'Unauthenticated|server address unspecified|invalid session|configmap "argocd-cm" not found'
 )
-_SERVER_DOWN: Final = re.compile(r"Failed to establish connection|cannot find ready pod")
+_SERVER_DOWN: Final = re.compile(r"Failed to establish connection|cannot find ready pod|dial tcp")
 _CREDENTIAL_FREE_URL: Final = re.compile(
     r"https?://[\w.-]+(:\d+)?(/[\w.~%/-]*)?"
     r"|(ssh://)?[\w.-]+@[\w.-]+(:\d+)?(/[\w.~%/-]*)?"
@@ -160,9 +160,7 @@ class ArgoCdCli(Observer):
             return ArgoCdVersions(versions["argocd"], versions["argocd-server"])
         if _LOGGED_OUT.search(output.stderr_text):
             return ArgoCdVersions(versions["argocd"], Unknown(self._describe_logged_out(output)))
-        return ArgoCdVersions(
-            versions["argocd"], Unknown(self._describe_unreachable_server(output))
-        )
+        return ArgoCdVersions(versions["argocd"], Unknown(self._describe_server_failure(output)))
 
     @query
     def repositories(self) -> Query[RepositoryList]:
@@ -171,7 +169,7 @@ class ArgoCdCli(Observer):
         if output.rc != 0 and _LOGGED_OUT.search(output.stderr_text):
             raise InconclusiveError(self._describe_logged_out(output))
         if output.rc != 0 and _SERVER_DOWN.search(output.stderr_text):
-            raise InconclusiveError(self._describe_unreachable_server(output))
+            raise InconclusiveError(self._describe_server_failure(output))
         return RepositoryList(
             parse_stdout(require_success(output), parse_repositories), get_read_interval(output)
         )
@@ -197,10 +195,11 @@ class ArgoCdCli(Observer):
             hint=Fix(format_argocd_hint(self.cluster, "login", "--username", "admin")),
         )
 
-    def _describe_unreachable_server(self, output: CommandResult) -> Finding:
-        """Return the finding that the argocd CLI cannot reach the Argo CD server."""
+    def _describe_server_failure(self, output: CommandResult) -> Finding:
+        """Return the finding that the CLI got no answer, or only an error, from its server."""
+        is_down = _SERVER_DOWN.search(output.stderr_text)
         return Finding(
-            "argocd cannot reach its server",
+            "argocd cannot reach its server" if is_down else "argocd got no result from its server",
             where=self.cluster.admin_host,
             details=[format_exit_status(output)],
             hint=Diagnose(

@@ -6,7 +6,6 @@ parsing.
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -37,6 +36,12 @@ from rke2_acceptance.components.argocd.cli import (
     quote_error,
     redact_url_credential,
 )
+from rke2_acceptance.components.argocd.errors import (
+    COMPARISON_ERRORS,
+    CREDENTIAL_REFUSED,
+    add_known_error,
+    find_known_error,
+)
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 
 if TYPE_CHECKING:
@@ -49,18 +54,6 @@ _REPOSITORY_LABEL: Final = "argocd.argoproj.io/secret-type=repository"
 _RECREATE_SECRET_HINT: Final = Fix("recreate the Secret from stdin, as the runbook says")
 # The server writes times in whole seconds, rounded down.
 _TIME_RESOLUTION_SECONDS: Final = 1.0
-_REPO_SERVER_DOWN: Final = re.compile(r"code = (?:Unavailable|DeadlineExceeded)|repo client")
-_GIT_UNREACHABLE: Final = re.compile(
-    r"dial tcp|no such host|deadline exceeded|timeout|connection re(?:set|fused)|proxyconnect"
-    r"|\bEOF\b|status code: (?:429|5\d\d)",
-    re.IGNORECASE,
-)
-_TLS_ERROR: Final = re.compile(r"x509:|tls: ")
-_CREDENTIAL_REFUSED: Final = re.compile(
-    r"authentication (?:required|failed)|authorization failed|invalid username|status code: 40[13]"
-    r"|repository not found",  # which is how a private repository answers a token without access
-    re.IGNORECASE,
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,29 +187,17 @@ def _normalize_url(url: str) -> str:
 
 def _describe_failure(error: str, cluster: Cluster) -> Finding:
     """Return the finding for a failed connection. Only a refused credential needs a new token."""
-    kubectl = f"kubectl -n {get_argocd_namespace(cluster)}"
-    logs = f"{kubectl} logs deploy/argocd-repo-server --tail=50"
-    hint: str
-    if _REPO_SERVER_DOWN.search(error):
-        cause = ": argocd-repo-server is unreachable"
-        hint = Diagnose(
-            f"{kubectl} get pods -l app.kubernetes.io/name=argocd-repo-server -o wide\n{logs}"
-        )
-    elif _CREDENTIAL_REFUSED.search(error):
-        cause, hint = (
-            ": the Git server refuses the credential",
-            Fix(f"{_RECREATE_SECRET_HINT}, with a valid token"),
-        )
-    elif _TLS_ERROR.search(error):
-        cause = ": TLS to the Git server fails"
-        hint = Diagnose(f"{kubectl} get configmap argocd-tls-certs-cm -o yaml")
-    elif _GIT_UNREACHABLE.search(error):
-        cause = ": the Git server is unreachable from argocd-repo-server"
-        hint = Diagnose(f"check the Git server, and DNS and egress from the cluster\n{logs}")
-    else:
-        cause, hint = "", Diagnose(logs)
-    message = f"the repository's connection is Failed{cause}"
-    return Finding(message, details=[quote_error(error)] if error else [], hint=hint)
+    logs = f"kubectl -n {get_argocd_namespace(cluster)} logs deploy/argocd-repo-server --tail=50"
+    finding = Finding(
+        "the repository's connection is Failed",
+        details=[quote_error(error)] if error else [],
+        hint=Diagnose(logs),
+    )
+    known = find_known_error(error, COMPARISON_ERRORS)
+    if known is CREDENTIAL_REFUSED:
+        repair = f"{_RECREATE_SECRET_HINT}, with a valid token"
+        return add_known_error(finding, CREDENTIAL_REFUSED._replace(repair=repair))
+    return add_known_error(finding, known).copy_with(diagnose=(logs,))
 
 
 def _check_connection(connection: RepositoryConnection, cluster: Cluster) -> Iterator[Finding]:

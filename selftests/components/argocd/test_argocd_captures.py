@@ -94,7 +94,7 @@ def test_real_applications_give_their_causes(title, g6, g7):
         assert [cause for cause in causes if cause not in " ".join(findings)] == []
         for finding in findings:
             assert finding.hint.startswith('on wetopi-ops01: PATH="$PATH:$HOME/bin" KUBECONFIG=')
-            assert finding.hint.endswith(FORWARD)
+            assert finding.hint.splitlines()[0].endswith(FORWARD)
 
 
 def test_the_first_sync_of_an_empty_path_is_recorded_as_trivial():

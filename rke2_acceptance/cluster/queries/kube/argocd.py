@@ -17,6 +17,12 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 
+class _HealthStatus(Struct, frozen=True):
+    status: str = ""
+    message: str = ""
+    last_transition_time: Any = None
+
+
 class ManagedResource(Struct, frozen=True):
     """An object that the Application manages. `group` is empty for the core API group."""
 
@@ -28,10 +34,16 @@ class ManagedResource(Struct, frozen=True):
     sync: str = field(name="status", default="")
     hook: bool = False
     requires_pruning: bool = False
+    health: _HealthStatus = _HealthStatus()
     # These are set only in the result of a sync.
     message: str = ""
     hook_phase: str = ""
     sync_phase: str = ""
+
+    @property
+    def has_failed(self) -> bool:
+        """Return whether a sync could not apply it, or whether it is a hook that failed."""
+        return self.sync == "SyncFailed" or self.hook_phase in {"Failed", "Error"}
 
     def __str__(self) -> str:
         return f"{self.kind} {self.namespace}/{self.name}"
@@ -153,11 +165,6 @@ class _SyncStatus(Struct, frozen=True):
     status: str = ""
     revision: str = ""
     compared_to: _ComparedTo | UnsetType = UNSET
-
-
-class _HealthStatus(Struct, frozen=True):
-    status: str = ""
-    last_transition_time: Any = None
 
 
 class _Condition(Struct, frozen=True):

@@ -168,7 +168,8 @@ H27.error:
   policy: [keeps-grace-period]
   meaning: An Application has an error condition, such as ComparisonError.
   repair: >-
-    Correct the repository's address, credentials or manifests, as the condition's message says.
+    Correct what the condition's message names, which can be in Git, in the Application or in Argo
+    CD itself.
   effects: [changes-etcd]
 
 H27.warning:

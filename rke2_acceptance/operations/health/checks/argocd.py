@@ -14,7 +14,9 @@ from rke2_acceptance.cluster.queries.kube import kubectl, objects
 from rke2_acceptance.cluster.queries.kube.lists import is_kind_absent
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.components.argocd.application import (
-    describe_sync,
+    describe_unhealthy_resources,
+    explain_condition,
+    explain_sync,
     to_application,
 )
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER
@@ -149,7 +151,7 @@ def _check_application(ctx: HealthContext, application: Application) -> Iterator
         for resource in application.status.resources
         if resource.kind in _WORKLOADS
     )
-    for check in (_check_deletion, _check_conditions, _check_health, _check_sync):
+    for check in (_check_deletion, _check_conditions, _check_sync, _check_health):
         for finding in check(ctx, application):
             yield finding.copy_with(
                 diagnose=(shlex.join(describe), *finding.diagnose),
@@ -205,7 +207,8 @@ def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[
                 message, code="H27.warning", where=subject, level=Level.WARN, details=details
             )
             continue
-        finding = Finding(message, code="H27.error", where=subject, details=details)
+        finding = Finding(message, code="H27.error", where=subject)
+        finding = explain_condition(finding, application, condition.type, condition.message)
         if condition.type == "ComparisonError":
             # When Git or the repo-server is down, every Application has this condition.
             repo_server = f"workload {_get_namespace(ctx.cluster, application)}/argocd-repo-server"
@@ -219,30 +222,37 @@ def _check_health(ctx: HealthContext, application: Application) -> Iterator[Find
     subject = _get_subject(application)
     health = application.status.health.status or "Unknown"
     message = f"the Application's health is {excerpt(health)}"
+    unhealthy = partial(
+        Finding,
+        code="H27.unhealthy",
+        where=subject,
+        expected="expected Healthy",
+        details=describe_unhealthy_resources(application),
+    )
     if health == "Suspended":
         yield Finding(message, code="H27.suspended", where=subject, level=Level.WARN)
     elif health == "Progressing":
         if not _is_rolling_out(ctx, application):
             message += f" for more than {ctx.limits.transition / 60:g} minutes"
-            yield Finding(message, code="H27.unhealthy", where=subject, expected="expected Healthy")
+            yield unhealthy(message)
     elif health == "Missing" and (
         _is_syncing(ctx, application) or _awaits_first_manual_sync(application)
     ):
         return
     elif health != "Healthy":
-        yield Finding(message, code="H27.unhealthy", where=subject, expected="expected Healthy")
+        yield unhealthy(message)
 
 
 def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Finding]:
     """Yield a finding if the Application is not Synced, or its sync is stuck or failed."""
     subject, sync = _get_subject(application), application.operation
     status = application.status.sync.status
-    details = tuple(describe_sync(sync)) if sync and (sync.running or sync.failed) else ()
     if sync and sync.running and not _is_syncing(ctx, application):
         message = f"a sync has been running for more than {ctx.limits.transition / 60:g} minutes"
-        yield Finding(message, code="H27.sync-stuck", where=subject, details=details)
+        yield explain_sync(Finding(message, code="H27.sync-stuck", where=subject), sync)
     elif status == "OutOfSync":
-        yield from _check_out_of_sync(ctx, application, details)
+        for finding in _check_out_of_sync(ctx, application):
+            yield explain_sync(finding, sync) if sync else finding
     elif status != "Synced":
         if not any(condition.type.endswith("Error") for condition in application.status.conditions):
             message = f"the Application's sync status is {excerpt(status)}"
@@ -251,14 +261,11 @@ def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Findin
             )
     elif sync and sync.failed and not application.sync_requested:
         message = "the Application is Synced, but its last sync failed"
-        yield Finding(
-            message, code="H27.sync-failed", where=subject, level=Level.WARN, details=details
-        )
+        finding = Finding(message, code="H27.sync-failed", where=subject, level=Level.WARN)
+        yield explain_sync(finding, sync)
 
 
-def _check_out_of_sync(
-    ctx: HealthContext, application: Application, details: tuple[str, ...]
-) -> Iterator[Finding]:
+def _check_out_of_sync(ctx: HealthContext, application: Application) -> Iterator[Finding]:
     """Yield a finding for an OutOfSync Application unless it is being deployed."""
     subject, sync, status = _get_subject(application), application.operation, application.status
     # A busy Application can be deploying at every run, but not the same commit each time.
@@ -270,7 +277,7 @@ def _check_out_of_sync(
     if deploying and (lasted < ctx.limits.transition or (sync and sync.running)):
         return
     differing = [resource for resource in status.resources if resource.sync == "OutOfSync"]
-    details += tuple(f"{excerpt(str(row))} differs from Git" for row in differing[:_MAX_RESOURCES])
+    details = tuple(f"{excerpt(str(row))} differs from Git" for row in differing[:_MAX_RESOURCES])
     # Only the runbook installs the `argocd` command on the admin host.
     has_cli = ctx.cluster.has(Part.RUNBOOK_SITE)
     diff = (format_argocd_hint(ctx.cluster, "app", "diff", subject),) if has_cli else ()

@@ -1,0 +1,70 @@
+"""Argo CD's own message decides which cause and which repair a gate reports."""
+
+import pytest
+
+from rke2_acceptance.components.argocd.application import (
+    check_last_sync_succeeded,
+    check_root_application,
+)
+from selftests.components.argocd.test_application import CLOCK, CLUSTER, LAST_SYNC, application
+
+
+@pytest.mark.parametrize(
+    ("message", "meaning"),
+    [
+        (
+            "code = Unavailable desc = dial tcp 10.68.0.9:8081: i/o timeout",
+            "repo-server is unreach",
+        ),
+        ("code = DeadlineExceeded desc = context deadline exceeded", "does not answer in time"),
+        ("dial tcp 10.68.0.8:6379: connect: connection refused", "Redis"),
+        ("Failed to load live state: dial tcp 10.68.0.1:443: i/o timeout", "destination cluster"),
+        ("unexpected status code: 504 Gateway Timeout", "answers with an error"),
+        ("dial tcp: lookup git.example: no such host", "Git server is unreachable"),
+        ("platform: app path does not exist", "path or revision"),
+        ('Failed to unmarshal "timeout.yaml": unexpected end of stream', "cannot be rendered"),
+        ("application repo x is not permitted in project 'platform'", "AppProject"),
+    ],
+)
+def test_an_error_comes_first_with_its_meaning_and_a_repair(message, meaning):
+    changes = {
+        "status.sync": {"status": "Unknown"},
+        "status.conditions": [{"type": "ComparisonError", "message": message}],
+    }
+    first = check_root_application(application(changes), CLUSTER, CLOCK)[0]
+    assert meaning in first.observed
+    assert first.fix
+
+
+@pytest.mark.parametrize("conditions", [[], [{"type": "SyncError", "message": "not valid"}]])
+@pytest.mark.parametrize(
+    ("message", "repair"),
+    [
+        ("Make sure the Gadget CRD is installed", "Install that CRD"),
+        ("metadata.annotations: Too long", "ServerSideApply"),
+        ("failed calling webhook: dial tcp 10.68.0.7:443: i/o timeout", "webhook"),
+        ("spec.size: Invalid value", "the resource that failed"),
+    ],
+)
+def test_a_failed_sync_quotes_the_resource_that_failed(message, repair, conditions):
+    resource = {"kind": "Gadget", "name": "a", "status": "SyncFailed", "message": message}
+    sync = {"phase": "Failed", "message": "not valid", "syncResult": {"resources": [resource]}}
+    root = application(
+        {"status.sync": {"status": "OutOfSync"}, "status.conditions": conditions, LAST_SYNC: sync}
+    )
+    for findings in (
+        check_root_application(root, CLUSTER, CLOCK),
+        check_last_sync_succeeded(root, CLUSTER),
+    ):
+        assert message in findings[0]
+        assert repair in findings[0].fix[0]
+
+
+def test_a_degraded_application_quotes_the_unhealthy_resource():
+    health = {"status": "Degraded", "message": "exceeded its progress deadline"}
+    changes = {
+        "status.health.status": "Degraded",
+        "status.resources": [{"kind": "Deployment", "name": "web", "health": health}],
+    }
+    (finding,) = check_root_application(application(changes), CLUSTER, CLOCK)
+    assert "exceeded its progress deadline" in finding

@@ -48,11 +48,17 @@ helm-removed-api:
   repair: Save the release's Secret, and rewrite the record with Helm's plugin mapkubeapis.
   effects: [changes-etcd]
   source: helm/helm:pkg/action/upgrade.go
+argocd-crd-missing:
+  match: ['no matches for kind "?applicationset\b', 'could not find the requested resource \(\w+ applicationsets\.argoproj\.io']
+  meaning: Argo CD's ApplicationSet CRD is missing, usually because it is too large for a client-side apply
+  repair: Split the CRD applicationsets.argoproj.io out of the manifest of the installed version, and apply it with `kubectl apply --server-side`. The controller then starts by itself.
+  effects: [changes-etcd]
+  source: argoproj/argo-cd:docs/operator-manual/upgrading/3.2-3.3.md
 kind-missing:
   match: ['no matches for kind']
   logs: [journal, cluster]
   meaning: the cluster does not serve the quoted kind in that version
-  repair: Install its CRD first, or repair the job of the chart that has the CRD. If the kind is optional or Kubernetes has dropped it, turn it off in the chart's values or use a newer chart.
+  repair: Install its CRD first, or repair whatever should have installed it. A very large CRD needs `kubectl apply --server-side`. If the kind is optional or Kubernetes has dropped it, turn that feature off or use a newer version.
   effects: [changes-etcd]
   source: kubernetes/apimachinery:pkg/api/meta/errors.go
 helm-kubernetes-version:

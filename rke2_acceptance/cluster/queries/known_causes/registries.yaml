@@ -42,6 +42,12 @@ image-missing:
   repair: Correct the image's name, or copy it to the registry. With a mirror, check `system-default-registry` and the rewrites in registries.yaml, and read containerd.log for the mirror's own error.
   effects: [harmless]
   source: rancher/rke2-docs:docs/install/private_registry.md
+registry-error:
+  match: ['(pull|pulling|unpack) image.*(\b50\d (internal server|bad gateway|service unavailable|gateway time)|remote error: tls)']
+  meaning: the registry, or a proxy before it, answers with the quoted error
+  repair: Read the log of that registry or proxy, or wait until its outage has ended. For a TLS error, check whether it requires a client certificate. The node keeps trying.
+  effects: [harmless]
+  source: rancher/rke2-docs:docs/install/private_registry.md
 registry-unreachable:
   match: ['(pull|pulling|unpack) image.*(dial tcp|failed to do request)']
   meaning: the image is not on the node, and the node cannot reach the quoted registry

@@ -160,7 +160,7 @@ watched-kind-missing:
   match: ['failed to list \S+ the server could not find the requested resource']
   logs: [cluster]
   meaning: the pod watches a kind that the cluster does not serve in that version
-  repair: Install the CRDs of the version that this image needs, such as those of the Gateway API for Traefik, or turn that feature off in the chart's values. If Kubernetes has dropped the API, upgrade the chart.
+  repair: Install the CRDs of the version that this image needs, such as those of the Gateway API for Traefik, or turn that feature off. If Kubernetes has dropped the API, upgrade the workload.
   effects: [changes-etcd]
   source: traefik/traefik#12321
   is_symptom: true
@@ -204,4 +204,36 @@ host-port-taken:
   repair: Find the pod with that hostPort, which is often a second ingress controller or a pod of ServiceLB, and give one of them other ports or other nodes. A Deployment with a host port needs a node for each replica.
   effects: [changes-etcd]
   source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/nodeports/node_ports.go
+  is_symptom: true
+nodes-are-full:
+  match: ['nodes are available: (?!.*volume).*(insufficient [a-z]|too many pods)']
+  logs: [message]
+  meaning: no suitable node has enough of the quoted resource for the pod
+  repair: Bring back any node that is down or cordoned. Otherwise lower the requests of this pod or of others, or add capacity.
+  effects: [changes-etcd]
+  source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/noderesources/fit.go
+  is_symptom: true
+nodes-are-cordoned:
+  match: ['nodes are available: (?!.*volume).*were unschedulable']
+  logs: [message]
+  meaning: some nodes are cordoned, and the pod fits none of the others
+  repair: Find out who cordoned them, and uncordon them when that work is done. If the pod is meant for the other nodes, correct what the message says about those.
+  effects: [changes-etcd]
+  source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/nodeunschedulable/node_unschedulable.go
+  is_symptom: true
+pod-placement-rules:
+  match: ['nodes are available: (?!.*volume).*(pods? (anti-)?affinity rules|topology spread constraints)']
+  logs: [message]
+  meaning: the pod's rules about other pods leave no node for it
+  repair: Bring back any node that is down. Otherwise add a node, lower the number of replicas, or relax the quoted rule.
+  effects: [changes-etcd]
+  source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/interpodaffinity/filtering.go
+  is_symptom: true
+node-selector-unmatched:
+  match: ['nodes are available: (?!.*volume).*didn''t match pod''s node affinity']
+  logs: [message]
+  meaning: no usable node matches the pod's node selector or affinity
+  repair: Compare the pod's `nodeSelector` and affinity with the nodes' labels. Correct the workload at its source, or label or join the nodes that it is meant for.
+  effects: [changes-etcd]
+  source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/nodeaffinity/node_affinity.go
   is_symptom: true

@@ -6,6 +6,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword, split_into_findings
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.known_causes import Log, Topic, get_cause
@@ -56,7 +57,7 @@ _REMOTE_ADDRESS: Final = re.compile(r"(?:dial tcp |->)(?!127\.|\[::1\])\[?([\w.:
 def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> Explanation:
     """Return what the evidence says about the node's failure, or about one topic if RKE2 runs."""
     state = evidence.state
-    if state.unit.load == "not-found":
+    if state.unit.load == "not-found" or _must_not_join_yet(node, evidence):
         # Its settings are only the defaults, so no rule about them applies.
         return Explanation(node.name, examined=(_describe_stop(evidence),))
     lines, examined = _reduce_logs(node, evidence, topic)
@@ -109,6 +110,13 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
         fix=filter_repair(steps, situation),
         is_conclusive=has_host_cause or any(line.strength < Strength.SYMPTOM for line in lines),
     )
+
+
+def _must_not_join_yet(node: Node, evidence: Evidence) -> bool:
+    """Return whether a restore is open, and the node is an agent that nobody has set up."""
+    unit = evidence.state.unit
+    is_unused = unit.active == "inactive" and not (unit.started or unit.enabled)
+    return evidence.is_restore_open and node.role is Role.WORKER and is_unused
 
 
 def _list_observations(evidence: Evidence) -> Iterator[str]:

@@ -115,3 +115,5 @@ ceph-image-features: 'rpc error: code = Internal desc = unsupported krbd Feature
 ceph-not-supported: 'rpc error: code = Internal desc = rados: ret=-95, Operation not supported'
 ceph-device-missing: 'rbd: mapping succeeded but /dev/rbd5 is not accessible, is host /dev mounted?'
 ceph-map-failed: 'rbd: map failed: (5) Input/output error'
+argocd-crd-missing: 'failed to get restmapping: no matches for kind "ApplicationSet" in version "argoproj.io/v1alpha1"'
+registry-error: 'Failed to pull image "r.example/a:1": failed to do request: remote error: tls: certificate required'

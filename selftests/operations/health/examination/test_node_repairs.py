@@ -4,6 +4,7 @@ import pytest
 
 from rke2_acceptance.operations.health.examination.advice import interpret_line
 from rke2_acceptance.operations.health.examination.examine import examine_nodes
+from selftests.components.texts import unit
 from selftests.operations.health.examination.test_reduction import klog, logrus, reduce, zap
 from selftests.operations.health.harness import delete, fault
 from selftests.operations.rolls.harness import serve_roll
@@ -106,3 +107,27 @@ def test_a_rejected_password_is_not_called_stale_if_the_cluster_has_none(tmp_pat
         explanation = examine(lab)
     assert "admission webhook" in explanation.suspect
     assert "delete" not in " ".join(explanation.fix)
+
+
+@pytest.mark.thorough
+def test_an_agent_that_was_never_set_up_gets_no_repair_during_a_restore(tmp_path):
+    unused = unit(
+        "rke2-agent.service", ActiveState="inactive", SubState="dead", UnitFileState="disabled"
+    )
+    with serve_roll(tmp_path, example="load-balancer") as lab:
+        lab.apply(
+            {
+                "replies": [
+                    {
+                        "host": AGENT,
+                        "command": "^systemctl show .*UnitFileState.* rke2-agent",
+                        "stdout": unused,
+                    }
+                ]
+            }
+        )
+        nodes = [lab.cluster.node(AGENT)]
+        (usually,) = examine_nodes(lab.cluster, lab.client, nodes)
+        (in_restore,) = examine_nodes(lab.cluster, lab.client, nodes, has_open_restore=True)
+    assert usually.fix
+    assert not in_restore.fix

@@ -183,3 +183,20 @@ def test_the_last_exit_of_a_unit_that_runs_again_is_quoted():
 )
 def test_a_traced_script_ends_with_the_error_of_its_last_command(text, is_quoted):
     assert bool(reduce_pod_log(["+ run", text], has_exited=True)) is is_quoted
+
+
+@pytest.mark.parametrize(
+    ("reason", "name"),
+    [
+        ("1 Insufficient memory", "nodes-are-full"),
+        ("1 node(s) were unschedulable", "nodes-are-cordoned"),
+        ("1 node(s) didn't match pod anti-affinity rules", "pod-placement-rules"),
+        ("1 node(s) didn't have free ports for the requested pod ports", "host-port-taken"),
+        ("1 node(s) had untolerated taint(s)", "node-selector-unmatched"),
+        ("1 node(s) had volume node affinity conflict", None),
+    ],
+)
+def test_the_schedulers_reason_for_the_selected_nodes_is_the_cause(reason, name):
+    others = "2 node(s) didn't match Pod's node affinity/selector"
+    (line,) = reduce_messages([f"0/3 nodes are available: {reason}, {others}."])
+    assert (line.cause and line.cause.name) == name

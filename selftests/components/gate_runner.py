@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.query import BoundQueryMethod
 from rke2_acceptance.cluster.transport.api_client import BastionApiClient
 from rke2_acceptance.cluster.transport.gate_reader import GateReader
 from rke2_acceptance.cluster.transport.host import ClusterHost
+from rke2_acceptance.common.findings.catalog import load_catalog
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
@@ -36,6 +37,13 @@ class GateOutcome:
     text: str = ""
     facts: dict[str, Any] = field(default_factory=dict)
     waited: float = 0.0
+
+    def is_printable(self):
+        """Return whether the only control characters are line breaks before stock repairs."""
+        text = self.text
+        for entry in load_catalog().values():
+            text = text.replace(f"\n{entry.repair}", "")
+        return text.isprintable()
 
     def expect(self, verdict, *fragments, waited=None):
         """Assert the verdict, that the text contains all fragments, and the time spent waiting."""

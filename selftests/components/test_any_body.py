@@ -37,7 +37,7 @@ def test_a_gate_gives_a_verdict_for_any_object(gate, data):
     world.bodies = {path: Reply(replace_random_json_value(data, json.dumps(document)))}
     outcome = run_gate(world, gate.id, get_worker_for(gate))
     assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
-    assert outcome.text.isprintable()
+    assert outcome.is_printable()
 
 
 @each_gate

@@ -52,7 +52,7 @@ def explain_failure(
     except AssertionError as error:
         place = sanitize(where, _MAX_TEXT_LENGTH)
         findings = [
-            finding.copy_with(where=finding.where or place, hint=finding.hint or hint)
+            type(finding)(finding, where=finding.where or place, hint="" if finding.hint else hint)
             for finding in _convert_to_findings(error, may_be_effect=may_be_effect)
         ]
         since = getattr(str(error), "since", "")

@@ -19,6 +19,7 @@ from rke2_acceptance.cluster.queries.findings import (
     require_no_findings,
 )
 from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 
@@ -30,11 +31,16 @@ if TYPE_CHECKING:
 
 Problems: TypeAlias = "Iterable[str | Unknown]"
 
+APPLY_GATEWAY_ROLE = Fix(
+    "Correct the role nat_gateway or its `natgw_ceph_*` variables in a reviewed pull request, and "
+    "run bootstrap.yml. Do not edit the gateway by hand.",
+    Effect.HARMLESS,
+)
 _CHECK_PATH = Diagnose("check the monitor, F1.gw, F1.c and the return route from Ceph (F1.b)")
 
 
 def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> Findings:
-    """Return the problems as findings with the given location and hint.
+    """Return the problems as findings with this location, and this hint if they have no repair.
 
     Raises:
         InconclusiveError: all of the problems are `Unknown`.
@@ -42,7 +48,7 @@ def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> 
     problems = list(problems)
     return combine_findings(
         (
-            Finding(problem, where=where, hint=hint)
+            Finding(problem, where=where, hint="" if Finding(problem).fix else hint)
             for problem in problems
             if isinstance(problem, str)
         ),

@@ -12,6 +12,7 @@ from ipaddress import IPv4Network, ip_address, ip_network
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries import json_models
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -103,7 +104,8 @@ def _check_node_allocations(
         yield Finding(
             f"{name} has no CiliumNode",
             where=name,
-            hint=Diagnose(OPERATOR_LOGS),
+            diagnose=[OPERATOR_LOGS],
+            fix=[get_repair("H25.node")],
             may_be_effect=True,
         )
     for node in cilium_nodes.values():
@@ -124,7 +126,8 @@ def _check_node_allocations(
                 yield PermanentFinding(
                     f"Cilium's podCIDR {cidr} is not inside {pod_network}",
                     where=name,
-                    hint=Diagnose(POD_POOL_HINT),
+                    diagnose=[POD_POOL_HINT],
+                    fix=[get_repair("H25.pod-cidr")],
                 )
 
 
@@ -144,7 +147,10 @@ def _check_no_cidr_overlap(cilium_nodes: Mapping[str, CiliumNode]) -> Iterator[F
         if widest and network.subnet_of(widest[0]):
             message = f"podCIDR {network} of {name} overlaps {widest[0]} of {widest[1]}"
             yield PermanentFinding(
-                message, where=f"{name}, {widest[1]}", hint=Diagnose(OPERATOR_LOGS)
+                message,
+                where=f"{name}, {widest[1]}",
+                diagnose=[OPERATOR_LOGS],
+                fix=[get_repair("H25.pod-cidr")],
             ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
         else:
             widest = network, name
@@ -305,7 +311,8 @@ def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) 
             f"{description} has {foreign[0]}",
             where=where,
             details=details,
-            hint=Diagnose(POD_POOL_HINT),
+            diagnose=[POD_POOL_HINT],
+            fix=[get_repair("H25.pod-cidr")],
         )
     details = [] if ipv4 else ["it has no IPv4 address"]
     if (endpoint := network.endpoints.get(pod.name)) is None:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 from msgspec import Meta, field
 
 from rke2_acceptance.cluster.queries import commands
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Wait
 from rke2_acceptance.cluster.queries.json_models import (
     Count,
@@ -320,7 +321,8 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 f"{message} of {node_count} nodes",
                 where=where,
                 details=details,
-                hint=Diagnose(hint),
+                diagnose=[hint],
+                fix=[get_repair("H25.hubble-port")],
                 may_be_effect=True,
             ),
         )

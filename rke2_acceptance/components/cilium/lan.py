@@ -10,10 +10,12 @@ from itertools import permutations
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Fix,
     Level,
     Wait,
     combine_findings,
@@ -26,6 +28,7 @@ from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
@@ -46,13 +49,9 @@ _MAX_LISTED_NODES: Final = 6
 _VXLAN_PORT: Final = 8472
 _GENEVE_PORT: Final = 6081
 _AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
-_TCP_FAILURE_HINTS: Final = {
-    TcpResult.REFUSED: (
-        "nothing listens on that port: is that node's agent Ready, is `enable-hubble` true?"
-    ),
-    TcpResult.TIMED_OUT: "packets are dropped: check the firewall between the nodes",
-    TcpResult.NO_ROUTE: "there is no route to that node",
-}
+_NOT_LISTENING_HINT: Final = (
+    "nothing listens on that port: is that node's agent Ready, is `enable-hubble` true?"
+)
 
 
 class CiliumLan(Observer):
@@ -230,11 +229,12 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
             f"{format_first_names(sources, _MAX_LISTED_NODES)}"
         )
         # An agent that is down refuses connections, but it does not drop packets.
-        causes = _AGENT_CAUSES if tcp_result is TcpResult.REFUSED else ()
+        is_refused = tcp_result is TcpResult.REFUSED
+        causes = _AGENT_CAUSES if is_refused else ()
         yield Finding(
             message,
             where=target,
-            hint=_TCP_FAILURE_HINTS[tcp_result],
+            hint=_NOT_LISTENING_HINT if is_refused else get_repair("H25.hubble-port"),
             symptom_of=causes,
             may_be_effect=True,
         )
@@ -281,7 +281,7 @@ def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Fi
             message,
             where=target,
             details=details,
-            hint=f"check that UDP {port} is open in both directions",
+            hint=Fix(f"Allow UDP {port} between the nodes, in both directions.", Effect.HARMLESS),
             symptom_of=_AGENT_CAUSES,
             may_be_effect=True,
         ).copy_with(shows=Cause.TUNNEL_BLOCKED)

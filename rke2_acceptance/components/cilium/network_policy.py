@@ -13,7 +13,8 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, reword
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -205,7 +206,13 @@ def check_probe_times_out(attempt: WgetAttempt, server: str, cni: Cni = Cni.CILI
             else f"kubectl get pods -A -o wide | grep {cni}"
         )
         observed = f"{cni.capitalize()} does not enforce a default-deny policy"
-        return (Finding(observed, details=details, hint=hint),)
+        repair = get_repair("H25.policies")
+        steps = (
+            [reword(repair, f"If `enable-policy` is `never`: {repair}")]
+            if cni is Cni.CILIUM
+            else []
+        )
+        return (Finding(observed, details=details, diagnose=[hint], fix=steps),)
     return ()
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries import commands
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -35,6 +36,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_unique,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
 from rke2_acceptance.components.pods.system_components import (
@@ -83,7 +85,12 @@ _PARTS_BY_CONFIG_KEY: Final = {
     "enable-hubble": Part.HUBBLE,
 }
 """The settings that are checked only if the cluster has a certain part."""
-_COMPARE_VALUES_HINT: Final = "compare kubernetes/cilium/values.yaml with what was installed"
+_CORRECT_VALUES: Final = Fix(
+    "Correct kubernetes/cilium/values.yaml in a reviewed change, and upgrade the Helm release with "
+    "it. Cilium's playbook refuses to run once Cilium is installed.",
+    Effect.CHANGES_ETCD,
+    Effect.STOPS,
+)
 
 
 def list_cilium_objects(daemonsets: Sequence[DaemonSet], pods: PodList) -> list[str]:
@@ -101,7 +108,8 @@ def check_no_other_cni(daemonsets: Sequence[DaemonSet]) -> Findings:
         PermanentFinding(
             f"DaemonSet {excerpt(str(daemonset))} is another CNI",
             details=[excerpt(reason)],
-            hint=hint,
+            diagnose=[hint],
+            fix=[get_repair("H25.other-cni")],
         )
         for daemonset in daemonsets
         if (reason := _detect_other_cni(daemonset))
@@ -335,7 +343,7 @@ def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterato
     if installation.config is None:
         yield Finding(
             f"ConfigMap {SYSTEM_NAMESPACE}/{CONFIG_MAP_NAME} does not exist",
-            hint=_COMPARE_VALUES_HINT,
+            hint=_CORRECT_VALUES,
             may_be_effect=True,
         )
     elif not isinstance(installation.config, Unknown):
@@ -351,5 +359,5 @@ def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterato
                 yield Finding(
                     f"{key} is {observed}",
                     expected=f"expected {expected}",
-                    hint=_COMPARE_VALUES_HINT,
+                    hint=get_repair("H25.pod-cidr") if key == _POD_POOL_KEY else _CORRECT_VALUES,
                 )

@@ -17,6 +17,7 @@ from msgspec import structs
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries import commands, json_models
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -369,15 +370,17 @@ def check_cilium_deployments(
                 ),
             )
         elif name in disabled:
-            step = "run Cilium's playbook" if is_runbook else "install Cilium's chart"
-            hint = f"kubectl -n kube-system get deployments; then {step} again"
+            hint = get_repair("H25.missing")
             yield name, Finding(f"the Deployment {name} does not exist", hint=hint)
         elif counts is not None and not counts.desired:
-            hint = f"kubectl -n kube-system describe deployment {name}"
+            describe = f"kubectl -n kube-system describe deployment {name}"
             yield (
                 name,
                 Finding(
-                    f"{name} is scaled to 0", expected="expected a Ready pod", hint=Diagnose(hint)
+                    f"{name} is scaled to 0",
+                    expected="expected a Ready pod",
+                    diagnose=[describe],
+                    fix=[get_repair("H25.missing")],
                 ),
             )
 

@@ -8,7 +8,11 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, check_all
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
-from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.etcd import (
+    Etcd,
+    check_etcd_voter_on_every_server,
+    merge_alarm_findings,
+)
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
@@ -40,6 +44,10 @@ def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:
     """
     api, units = Api(cluster, client), Units(cluster, client)
 
+    def check_etcd() -> Findings:
+        membership = Etcd(cluster, client).membership()
+        return merge_alarm_findings(check_etcd_voter_on_every_server(membership, cluster))
+
     def check_api_server(node: Node) -> Findings:
         return check_own_api_ready(api.local_readyz(node), node.name)
 
@@ -51,7 +59,7 @@ def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:
         *(partial(check_keepalived, node) for node in cluster.api_servers),
     ]
     return check_all(
-        lambda: check_etcd_voter_on_every_server(Etcd(cluster, client).membership(), cluster),
+        check_etcd,
         *(keepalived_checks if cluster.has(Part.KEEPALIVED) else ()),
         lambda: check_api_ready(api.readyz_through_vip(), cluster),
         # The other servers are covered, because etcd is queried through their own API.

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import field
 
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.cluster.queries.host.partial_results import (
     parse_or_unknown,
@@ -249,8 +250,14 @@ def merge_alarm_findings(findings: Findings) -> Findings:
     merged: list[str] = []
     for finding in map(Finding, findings):
         alarms = [alarm for alarm, cause in ALARM_CAUSES.items() if cause in finding.symptom_of]
-        merged += [build_etcd_finding(f"etcd has a {alarm} alarm") for alarm in alarms] or [finding]
+        merged += [_describe_alarm(alarm) for alarm in alarms] or [finding]
     return tuple(dict.fromkeys(merged))
+
+
+def _describe_alarm(alarm: str) -> Finding:
+    """Return the finding for an alarm, with the repair that health has for it."""
+    repair = get_repair("H7.nospace" if alarm == "NOSPACE" else "H8.diverged")
+    return Finding(build_etcd_finding(f"etcd has a {alarm} alarm"), hint=repair)
 
 
 def _check_membership(

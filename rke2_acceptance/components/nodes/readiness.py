@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
+from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -440,7 +441,8 @@ def check_node_matches_inventory(
         observed = f"{node.name} is registered with InternalIP {', '.join(map(str, addresses))}"
         expected = f"expected {', '.join(map(str, node.ip_addresses))}"
         hint = f"on {node.name}: hostname; sudo grep -rl node-ip {RKE2_CONFIG}"
-        findings.append(Finding(observed, expected=expected, hint=Diagnose(hint)))
+        repair = get_repair("H37.address")
+        findings.append(Finding(observed, expected=expected, diagnose=[hint], fix=[repair]))
     for name, version in (
         ("rke2", registered_node.match_version([cluster.versions.get("rke2", "")])),
         ("kubernetes", registered_node.kubelet.partition("+")[0]),
@@ -464,7 +466,9 @@ def check_version_matches_pin(
         Finding(
             observed,
             expected=expected,
-            hint=format_pin_hint("finish the rollout", component, running_version),
+            hint=format_pin_hint(
+                "finish the rollout without downgrading a server", component, running_version
+            ),
             cause=PIN_CAUSE,
             code=FindingCode.VERSION_PIN,
         ),

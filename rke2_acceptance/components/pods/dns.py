@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.known_causes import get_cause
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt
@@ -127,11 +128,14 @@ def check_resolves_to_service_cidr(lookup: DnsLookup, cluster: Cluster) -> Findi
     if not lookup.answers:
         details.append(f"{excerpt(lookup.errors[0])}, rc {lookup.rc}")
         hint = "kubectl -n kube-system logs -l k8s-app=kube-dns --tail=200"
+        # A server that refuses the query or does not know the name has been reached.
+        is_timeout = any("timed out" in error for error in lookup.errors)
         return (
             Finding(
                 f"`nslookup {name}` gets no answer",
                 details=details,
-                hint=Diagnose(hint),
+                diagnose=[hint],
+                fix=get_cause("cluster-dns-unreachable").list_steps() if is_timeout else (),
                 may_be_effect=True,
             ),
         )

@@ -6,8 +6,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.inventory.parts import Cni
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    combine_findings,
+)
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.repairs import Effect
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -25,6 +32,12 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
 
     Only mirror pods, DaemonSet pods and pods of kube-system or Calico may run there.
     """
+    move_workload = Fix(
+        "Have its owner move or remove the workload. Tainting the server with NoSchedule keeps "
+        "new pods away, but moves none.",
+        Effect.CHANGES_ETCD,
+        Effect.STOPS,
+    )
     findings, unknown = [], []
     for node in (server.name for server in cluster.control_planes):
         build_finding = partial(Finding, where=node, hint=Diagnose(f"kubectl describe node {node}"))
@@ -33,6 +46,7 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
                 f"pod {excerpt(str(pod))} is on {node}",
                 expected="expected on a worker",
                 details=[reason],
+                hint=move_workload,
             )
             for pod in pod_list.on_node(node)
             if not pod.finished

@@ -9,6 +9,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Fix,
     Wait,
     combine_findings,
 )
@@ -25,6 +26,7 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.api import (
     Readyz,
@@ -266,7 +268,10 @@ def check_no_worker_has_vip(
         Finding(
             f"{name}, a worker, has the VIP {addresses[0]}",
             where=name,
-            hint=Diagnose(f"on {name}: ip addr"),
+            diagnose=[f"on {name}: ip addr"],
+            fix=[
+                Fix("Find what gives this worker the address, and remove it there.", Effect.STOPS)
+            ],
         ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
         for name, addresses in addresses_by_worker.items()
         if not isinstance(addresses, Unknown) and addresses

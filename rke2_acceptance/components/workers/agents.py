@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import shlex
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.cluster.queries.host.files import FileStat, read_file_stat
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.readiness import (
     build_unregistered_finding,
@@ -22,7 +24,7 @@ if TYPE_CHECKING:
 
     from kubernetes.client import V1Taint
 
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node, Taint
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node, Taint
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
 
@@ -51,6 +53,15 @@ def build_node_finding(node: Node, observed: str, expected: str = "", *, hint: s
 def format_agent_journal_hint(node: Node) -> str:
     """Return the hint that shows the end of the node's rke2-agent journal."""
     return Diagnose(f"on {node.name}: sudo journalctl -u rke2-agent -n 50")
+
+
+def format_label_repair(name: str, label: Label) -> Fix:
+    """Return the repair for a registered worker that lacks its label."""
+    command = shlex.join(
+        ["kubectl", "label", "node", name, f"{label.key}={label.value}", "--overwrite"]
+    )
+    reason = "`node-label` applies only when a node registers, so correct it and label the Node too"
+    return Fix(f"{reason}: {command}", Effect.CHANGES_ETCD)
 
 
 def check_worker_joined(
@@ -84,7 +95,7 @@ def check_worker_joins_through_vip(
     if urls == [expected_url]:
         return ()
     server = describe_setting("server", urls)
-    hint = Diagnose(f"on {node.name}: sudo grep -rl ^server: /etc/rancher/rke2")
+    hint = Fix(f"Set `server` to {expected_url}.", Effect.HARMLESS, edits=Edit.SETTING)
     return (
         build_node_finding(
             node, f"has server {excerpt(server)}", f"expected {expected_url}", hint=hint
@@ -107,7 +118,7 @@ def check_worker_label(
         if value is None
         else f"`{label.key}={sanitize(value, _MAX_TEXT_LENGTH)}`"
     )
-    hint = Diagnose(f"on {node.name}: sudo grep -rl {label.key} /etc/rancher/rke2")
+    hint = format_label_repair(node.name, label)
     return (
         build_node_finding(
             node, f"has {observed_label}", f"expected {label.key}={label.value}", hint=hint

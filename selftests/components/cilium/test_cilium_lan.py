@@ -20,7 +20,7 @@ REFUSED = "1 bash: connect: Connection refused bash: line 1: /dev/tcp/x/4244: Co
     ("text", "verdict", "message"),
     [
         (REFUSED, "FAIL", "rke-cp02, TCP 4244 (Hubble): refused from rke-cp01; next: nothing lis"),
-        ("124", "FAIL", "timed out from rke-cp01; next: packets are dropped"),
+        ("124", "FAIL", "timed out from rke-cp01; next: Allow TCP 4244"),
         ("124 ", "FAIL", "timed out"),
         ("1 bash: connect: Connection timed out", "FAIL", "timed out"),
         ("1 bash: connect: No route to host", "FAIL", "no route"),

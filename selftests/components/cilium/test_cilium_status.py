@@ -1,9 +1,11 @@
 """Tests of E.2, which compares `cilium status` with the inventory and the API."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from selftests.components.cilium.verdicts import expect
 from selftests.components.gate_runner import run_gate
 from selftests.components.installed import OPS, STATUS, build_cilium_world, status
@@ -89,7 +91,7 @@ def test_unusable_output_is_inconclusive(world, reply, verdict):
 def test_terminal_escapes_in_names_are_sanitized(part):
     hostile = {"\x1b[2J\x07" + "x" * 9000: "neither object nor null"}
     outcome = run_gate_with_status(**{part: hostile if part != "cilium_status" else {"x": hostile}})
-    assert outcome.text.isprintable()
+    assert outcome.is_printable()
     assert len(outcome.text) < 2000
 
 
@@ -159,3 +161,13 @@ def test_the_error_about_a_failed_pod_is_ignored_once_it_is_replaced(ready, fail
     )
 
     outcome.expect(verdict)
+
+
+@pytest.mark.parametrize(
+    "errors", [{}, problems_for("hubble-relay", "hubble-relay", Disabled=True)]
+)
+def test_the_relay_is_not_demanded_without_hubble(errors):
+    world = build_cilium_world()
+    world.cluster = replace(world.cluster, parts=world.cluster.parts - {Part.HUBBLE})
+    world.status(errors=errors)
+    run_gate(world, "E.2").expect("PASS")

@@ -81,7 +81,7 @@ def test_the_operators_error_is_reported(world):
     outcome = expect(
         world, GATE, "FAIL", f"{NODE}: the operator could not allocate a podCIDR (`allocator full"
     )
-    assert outcome.text.isprintable()
+    assert outcome.is_printable()
 
 
 def test_a_late_allocation_is_waited_for(world):

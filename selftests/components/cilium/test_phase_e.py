@@ -101,7 +101,7 @@ def test_gate_gives_a_verdict_for_any_response(gate, data):
     corrupt_one_response(world, gate, data)
     outcome = run_gate(world, gate.id, standing=BEFORE)
     assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
-    assert outcome.text.isprintable()
+    assert outcome.is_printable()
     json.dumps(outcome.facts)
 
 

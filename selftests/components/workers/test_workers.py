@@ -272,4 +272,4 @@ def test_hostile_text_is_harmless(gate, change):
     change(world)
     outcome = run_gate(world, gate, WORKER if gate in PER_WORKER else "")
     assert outcome.verdict == "FAIL"
-    assert outcome.text.isprintable()
+    assert outcome.is_printable()

@@ -42,6 +42,7 @@ from rke2_acceptance.components.ceph.network.nftables import (
     split_concatenation,
 )
 from rke2_acceptance.components.ceph.network.routes import Interface, find_lan_interface
+from rke2_acceptance.components.ceph.problems import APPLY_GATEWAY_ROLE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -118,7 +119,7 @@ def check_ceph_traffic_forwarded(
     make_finding = partial(Finding, where=gateway.name, hint=format_ruleset_hint(gateway.name))
     chains = [(table, chain) for table, chain in ruleset if chain.hook == "forward"]
     if not any(str(chain) == FORWARD_CHAIN for _, chain in chains):
-        return (make_finding(f"{gateway.name} has no forward chain {FORWARD_CHAIN}"),)
+        return (_add_repair(make_finding(f"{gateway.name} has no forward chain {FORWARD_CHAIN}")),)
     failures: dict[str, list[str]] = defaultdict(list)
     unknown: dict[str, list[str]] = defaultdict(list)
     for packet, description in _build_test_packets(
@@ -137,7 +138,10 @@ def check_ceph_traffic_forwarded(
                     description
                 )
     return combine_findings(
-        (make_finding(message, details=descriptions) for message, descriptions in failures.items()),
+        (
+            _add_repair(make_finding(message, details=descriptions))
+            for message, descriptions in failures.items()
+        ),
         (make_finding(message, details=descriptions) for message, descriptions in unknown.items()),
     )
 
@@ -323,17 +327,25 @@ def check_nat_limited_to_wan(
         in _NAT_INTERFACE_FIELDS
     ]
     if not rules:
-        return (make_finding("there is no NAT rule, so the nodes cannot reach the WAN"),)
+        return (
+            _add_repair(make_finding("there is no NAT rule, so the nodes cannot reach the WAN")),
+        )
     findings, unknown = [], []
     for location, kind, wan_only in rules:
         if wan_only is _WanOnly.NO and kind != _UNKNOWN_IPTABLES_TARGET:
             is_outbound = _NAT_INTERFACE_FIELDS[kind] is _OUTPUT_INTERFACE_FIELDS
             condition = f"{'oifname' if is_outbound else 'iifname'} {excerpt(wan)}"
             detail = f"without {condition} it would hide the nodes from {cluster.network.ceph}"
-            findings.append(make_finding(f"{location} is not limited to the WAN", details=[detail]))
+            finding = make_finding(f"{location} is not limited to the WAN", details=[detail])
+            findings.append(_add_repair(finding))
         elif wan_only is not _WanOnly.YES:
             unknown.append(make_finding(f"{location} cannot be analyzed"))
     return combine_findings(findings, unknown)
+
+
+def _add_repair(finding: Finding) -> Finding:
+    """Return a failure of the gateway's rules with the runbook's way to change them."""
+    return Finding(finding, hint=APPLY_GATEWAY_ROLE)
 
 
 def _find_wan_interface(host_routes: HostRoutes, cluster: Cluster) -> str:

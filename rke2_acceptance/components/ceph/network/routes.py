@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, reword
 from rke2_acceptance.cluster.queries.host.iproute import Route, parse_links, parse_next_hops
 from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -28,6 +28,7 @@ from rke2_acceptance.components.ceph.inventory_keys import (
 )
 from rke2_acceptance.components.ceph.network.ceph_routing import ADDRESS_VARIABLE, RoutingConfig
 from rke2_acceptance.components.ceph.problems import (
+    APPLY_GATEWAY_ROLE,
     Problems,
     build_inconclusive_error,
     collect_findings,
@@ -192,8 +193,10 @@ def check_gateway_routes(
             problem if isinstance(problem, Unknown) else Finding(problem, cause=cause)
             for problem in _check_direct_route(host_routes, address, lan_device, gateway.address)
         ]
-    hint = f"on {gateway.name}: ip -4 route; ip -br link"
-    return collect_findings(problems, where=gateway.name, hint=Diagnose(hint))
+    hint = reword(
+        APPLY_GATEWAY_ROLE, f"Check that the gateway's links are up. {APPLY_GATEWAY_ROLE}"
+    )
+    return collect_findings(problems, where=gateway.name, hint=hint)
 
 
 def _check_connected_route(

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult, classify_connect_error
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.cluster.queries.results import Unknown, require_executed, value_or_unknown
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 from rke2_acceptance.components.ceph.problems import (
     Problems,
@@ -143,4 +144,15 @@ def _check_port_open(probe: PortProbe) -> Problems:
         )
         # Lost packets do not explain a refusal, so it has a card of its own.
         cause = "a monitor's port refuses connections" if probe.result is TcpResult.REFUSED else ""
-        yield Finding(message, expected="must be open", cause=cause, may_be_effect=not cause)
+        repair = Fix(
+            "Have Ceph's administrator check that the monitor listens on that port, and that no "
+            "firewall rejects it. Correct `ceph.monitors` if the monitor has moved.",
+            Effect.HARMLESS,
+        )
+        yield Finding(
+            message,
+            expected="must be open",
+            hint=repair if cause else "",
+            cause=cause,
+            may_be_effect=not cause,
+        )

@@ -74,6 +74,9 @@ def test_every_request_is_declared_or_shown_in_the_plan(gate):
             for request in later
             if not getattr(request, "command", "").startswith(after_failure)
         }
+    if gate == "B.8":
+        # What the cluster holds is only listed if it was started with a wrong setting.
+        later = {request for request in later if "persistentvolumes" not in request.command}
     assert set(world.sent) == declared | later
 
 

@@ -46,6 +46,8 @@ GET_NODES = f"{KUBECTL} get nodes -o json"
 GET_PODS = build_kubectl_pods_requests(load_inventory(SUITE_DIR / "inventories" / "wetopi.yaml"))[
     0
 ].command
+GET_API_SERVICE = f"{KUBECTL} get service kubernetes -n default -o json"
+GET_SYSTEM_DAEMONSETS = f"{KUBECTL} get daemonsets -n kube-system -o json"
 GET_NAMESPACE = f"{KUBECTL} get namespace kube-system -o json"
 CAT_CA = f"sudo -n cat {TLS}/server-ca.crt"
 CAT_CONF = "sudo -n cat /etc/keepalived/keepalived.conf"
@@ -149,6 +151,11 @@ def addresses(*cidrs, interface="eth0"):
             {"ifindex": 3, "ifname": interface, "addr_info": rows},
         ]
     )
+
+
+def api_service(address):
+    metadata = {"name": "kubernetes", "namespace": "default"}
+    return json.dumps({"kind": "Service", "metadata": metadata, "spec": {"clusterIP": address}})
 
 
 def node_object(name, **spec):

@@ -34,9 +34,11 @@ from selftests.components.texts import (
     CPS,
     CURL,
     FIND_CONFIG,
+    GET_API_SERVICE,
     GET_NAMESPACE,
     GET_NODES,
     GET_PODS,
+    GET_SYSTEM_DAEMONSETS,
     GETENT,
     IDS,
     NO_KUBECTL,
@@ -53,6 +55,7 @@ from selftests.components.texts import (
     UID,
     VIP,
     addresses,
+    api_service,
     conf,
     endpoint_health,
     etcdctl,
@@ -216,6 +219,8 @@ def healthy(applied=CPS):
         world.say(worker.name, ADDRS, Reply(addresses(f"{worker.address}/23")))
     first = "rke-cp01"
     world.say(first, GET_NODES, Reply(items(node_object(name) for name in applied)))
+    world.say(first, GET_API_SERVICE, Reply(api_service("10.68.0.1")))
+    world.say(first, GET_SYSTEM_DAEMONSETS, Reply(items([])))
     pending = pod_object("coredns-abc", phase="Pending", owners=("ReplicaSet",))
     installer = pod_object("helm-install-x", first, phase="Succeeded", owners=("Job",))
     world.say(first, GET_PODS, Reply(items([*mirrors(applied), pending, installer])))

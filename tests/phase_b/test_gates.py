@@ -185,9 +185,10 @@ def test_rke2_is_configured_as_the_facts_say(rke2: Rke2, cluster: Cluster, recor
     """
     servers = sorted(rke2.applied_servers().names)
     record("applied", servers)
-    require_no_findings(check_rke2_config(rke2.configuration(), cluster))
+    fixed = rke2.fixed_settings()
+    require_no_findings(check_rke2_config(rke2.configuration(), cluster, fixed))
     record(
         "observed",
         f"On {join_words(servers)}, RKE2's CNI, networks, TLS names and `server` setting agree "
-        "with the inventory.",
+        f"with the inventory. {fixed.describe_coverage()}",
     )

@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    check_all,
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.host import files
@@ -29,7 +30,14 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.nodes.fixed_settings import (
+    FixedSettings,
+    advise_on_fixed_setting,
+    check_fixed_settings,
+    query_fixed_settings,
+)
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     RETAINED_CONFIG_KEYS,
@@ -82,7 +90,7 @@ class AppliedServers:
     def combine_node_findings(
         self, findings_by_node: Mapping[str, Iterable[str]], inconclusive: list[str], hint: str
     ) -> Findings:
-        """Merge the findings of all nodes, adding the node's name and the hint to each.
+        """Merge the findings of all nodes, adding the node's name, and the hint if one has no fix.
 
         If RKE2 is applied on no node, that is itself a finding, so that a check of nothing never
         passes.
@@ -97,7 +105,7 @@ class AppliedServers:
                 ),
             )
         findings = [
-            Finding(finding, where=name, hint=hint)
+            Finding(finding, where=name, hint="" if Finding(finding).fix else hint)
             for name in findings_by_node
             for finding in findings_by_node[name]
         ]
@@ -173,6 +181,11 @@ class Rke2(Observer):
         return Rke2ClusterConfig(settings, applied, has_joined)
 
     @query
+    def fixed_settings(self) -> Query[FixedSettings]:
+        """Return whether the running cluster has the expected CNI setting and address ranges."""
+        return query_fixed_settings(self)
+
+    @query
     def config_values(self, node: Node) -> Query[ConfigValues]:
         """Return the effective values of the settings that the runbook's gates read."""
         startup = yield from self.observer_for(Startup).settings.subquery(node)
@@ -230,14 +243,22 @@ def _list_config_items(key: str, values: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(reveal_value(item) for item in items if item)
 
 
-def check_rke2_config(configuration: Rke2ClusterConfig, cluster: Cluster) -> Findings:
+def check_rke2_config(
+    configuration: Rke2ClusterConfig, cluster: Cluster, fixed: FixedSettings | None = None
+) -> Findings:
     """Return a finding for each RKE2 setting on a server that differs from the inventory.
 
     The settings are `cni`, both CIDRs, `tls-san`, `server`, and the mode and owner of the
-    configuration directory.
+    configuration directory. `fixed` has the values that the running cluster can no longer change.
     """
+    fixed = fixed or FixedSettings()
+    if permanent := tuple(check_fixed_settings(fixed, cluster)):
+        # The advice for any other finding is to apply the role, which must wait for this decision.
+        hint = Fix("Correct the other settings only after that.", Effect.HARMLESS)
+    else:
+        hint = _CONFIG_HINT
     findings = {
-        settings.node: _check_node_config(settings, configuration, cluster)
+        settings.node: _check_node_config(settings, configuration, fixed, cluster)
         for settings in configuration.settings
     }
     unknown = [
@@ -246,11 +267,17 @@ def check_rke2_config(configuration: Rke2ClusterConfig, cluster: Cluster) -> Fin
         for reason in list_unknown_reasons(settings.folder, settings.values)
     ]
     unknown += list_unknown_reasons(configuration.first_has_joined)
-    return configuration.applied.combine_node_findings(findings, unknown, _CONFIG_HINT)
+    return check_all(
+        lambda: permanent,
+        lambda: configuration.applied.combine_node_findings(findings, unknown, hint),
+    )
 
 
 def _check_node_config(
-    settings: Rke2NodeConfig, configuration: Rke2ClusterConfig, cluster: Cluster
+    settings: Rke2NodeConfig,
+    configuration: Rke2ClusterConfig,
+    fixed: FixedSettings,
+    cluster: Cluster,
 ) -> Iterator[Finding]:
     """Yield a finding for each unexpected permission or setting in a node's RKE2 config."""
     directory, values, network = settings.folder, settings.values, cluster.network
@@ -270,10 +297,12 @@ def _check_node_config(
         return Finding(f"RKE2's {key} is {observed}", expected=expected)
 
     if values.get("cni") != ("none",):
-        yield build_mismatch("cni", "expected none")
+        mismatch = build_mismatch("cni", "expected none")
+        yield Finding(mismatch, fix=advise_on_fixed_setting("cni", fixed))
     for key, cidr in (("cluster-cidr", network.pods), ("service-cidr", network.services)):
         if [_normalize_address(value, ip_network) for value in values.get(key, ())] != [str(cidr)]:
-            yield build_mismatch(key, f"expected {cidr}")
+            mismatch = build_mismatch(key, f"expected {cidr}")
+            yield Finding(mismatch, fix=advise_on_fixed_setting(key, fixed))
     names = {_normalize_address(value, ip_address) for value in values.get("tls-san", ())}
     if missing := [str(value) for value in network.tls_san if str(value) not in names]:
         yield Finding(

@@ -93,6 +93,6 @@ GATES: tuple[Gate, ...] = (
         title="RKE2's effective configuration matches the inventory",
         section="0 item 7; Phase B",
         stop=_STOP_B,
-        queries=("rke2.applied_servers", "rke2.configuration"),
+        queries=("rke2.applied_servers", "rke2.configuration", "rke2.fixed_settings"),
     ),
 )

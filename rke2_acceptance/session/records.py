@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.health_checks import find_check
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     FindingsMessage,
@@ -18,11 +19,13 @@ from rke2_acceptance.cluster.queries.requests import CommandResult, ExecResult, 
 from rke2_acceptance.cluster.queries.results import withhold_user_fields
 from rke2_acceptance.common.findings.causes import HAZARDS
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import is_abbreviated
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.records.applylog import evidence
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.health import compact
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT, LEFT_OUT_CODES, is_left_out
+from rke2_acceptance.records.applylog.legacy_text import list_observations
 from rke2_acceptance.records.applylog.record import (
     API_ONLY_FIELD,
     GateRecord,
@@ -105,10 +108,14 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     groups = dict.fromkeys(finding.unchecked for finding in findings)
     unchecked = list(dict.fromkeys(text for group in groups for text in group))
     found["hazards"] = sorted({str(finding.shows) for finding in findings} & HAZARDS.keys())
-    return found | _drop_empty_fields(
-        unchecked=list(map(redact, unchecked[:MAX_LOGGED_ITEMS])),
-        interrupted=attempt.interrupted or not attempt.errors,
-    )
+    found |= _drop_empty_fields(unchecked=list(map(redact, unchecked[:MAX_LOGGED_ITEMS])))
+    has_ended = attempt.call_completed or bool(attempt.errors.keys() & {"setup", "call"})
+    has_signal = any(finding.code == FindingCode.INTERRUPTED for finding in findings)
+    found["interrupted"] = attempt.interrupted or has_signal or not (attempt.errors and has_ended)
+    lists = [findings, unchecked, *(finding.details for finding in findings)]
+    is_cut = any(len(items) > MAX_LOGGED_ITEMS for items in lists)
+    found["abbreviated"] = is_cut or is_abbreviated(str(list_observations(found)))
+    return found
 
 
 def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateRecord:
@@ -153,6 +160,7 @@ def serialize_finding(
         right=finding.expected,
         look=adapt_advice(cluster, finding.hint) if cluster else finding.hint,
         hint_label=get_hint_label(finding.hint) if finding.hint else "",
+        diagnose_lines=getattr(finding.hint, "diagnose_lines", 0),
         cause=finding.cause,
         code=str(finding.code),
         rows=list(finding.details[:MAX_LOGGED_ITEMS]),

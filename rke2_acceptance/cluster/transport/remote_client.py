@@ -52,7 +52,7 @@ from rke2_acceptance.cluster.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.cluster.transport.ssh.sudo import uses_sudo
 from rke2_acceptance.cluster.transport.streaming import stream_command, wait_for_queue_item
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.common.messages.text import format_first_names, format_omitted
 
 if TYPE_CHECKING:
     import ssl
@@ -413,7 +413,7 @@ class RemoteClient:
     def _show_destinations(self, names: Collection[str]) -> None:
         """Show the hosts whose answers are awaited."""
         if not self.quiet:
-            more = f" and {len(names) - 1} more" if len(names) > 1 else ""
+            more = f" and {format_omitted(len(names) - 1)}" if len(names) > 1 else ""
             self.bastion.show_progress(f"querying {next(iter(names))}{more}")
 
     def _send_in_parallel(

@@ -1,10 +1,10 @@
 """Helpers for messages that sanitize untrusted text and format counts, names and durations."""
 
+import re
 import shutil
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from difflib import get_close_matches
-from itertools import pairwise
 
 from rke2_acceptance.common.messages.plain_values import is_plain_value
 
@@ -80,24 +80,29 @@ def format_times(count: int) -> str:
     return {1: "once", 2: "twice"}.get(count, f"{count} times")
 
 
+def format_omitted(count: int) -> str:
+    """Return the words for the items that a list leaves out, which `is_abbreviated` recognizes."""
+    return f"{count} more"
+
+
 def format_first_names(names: Iterable[str], max_names: int) -> str:
     """List at most `max_names` names and count the rest, as in `a, b and 3 more`."""
     all_names = list(names)
     omitted = len(all_names) - max_names
-    return ", ".join(all_names[:max_names]) + (f" and {omitted} more" if omitted > 0 else "")
+    return ", ".join(all_names[:max_names]) + (
+        f" and {format_omitted(omitted)}" if omitted > 0 else ""
+    )
 
 
 def join_abbreviated(items: Sequence[str]) -> str:
     """Join items as `a, b and c`. Of more than five, name four and count the rest."""
-    *first, last = [*items[:4], f"{len(items) - 4} more"] if items[5:] else items
+    *first, last = [*items[:4], format_omitted(len(items) - 4)] if items[5:] else items
     return f"{', '.join(first)} and {last}" if first else last
 
 
 def is_abbreviated(text: str) -> bool:
     """Return whether the text was shortened, or only counts some of the items of a list."""
-    return "…" in text or any(
-        first.isdigit() and second.startswith("more") for first, second in pairwise(text.split())
-    )
+    return "…" in text or format_omitted(0) in re.sub(r"\d+", "0", text)
 
 
 def count_and_name(names: Iterable[str], noun: str) -> str:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.common.messages.text import format_omitted
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -20,7 +21,7 @@ def truncate_detail_lines(lines: Sequence[str]) -> list[str]:
     omitted = len(lines) - _MAX_DETAIL_LINES
     return [
         *map(excerpt, lines[:_MAX_DETAIL_LINES]),
-        *([f"and {omitted} more"] if omitted > 0 else []),
+        *([f"and {format_omitted(omitted)}"] if omitted > 0 else []),
     ]
 
 

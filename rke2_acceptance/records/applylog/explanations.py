@@ -15,7 +15,6 @@ EXPLANATIONS: Final = "explanations"
 """The key in the `facts` of a gate or a check that holds its explanations."""
 CAUSES: Final = "causes"
 """The key in the `facts` of a gate that holds the faults that explain its findings."""
-_HEALTH_CODE: Final = re.compile(r"H\d+\.[\w-]+")
 
 
 class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -85,6 +84,5 @@ def get_explanations(records: Iterable[GateRecord]) -> list[Explanation]:
 
 
 def get_health_code(finding: Finding) -> str:
-    """Return the code of a health finding, or "". A roll has it at the start of its message."""
-    match = _HEALTH_CODE.match(finding.code or finding.observed)
-    return match[0] if match else ""
+    """Return the finding's code if a health check has found it, or else ""."""
+    return finding.code if re.fullmatch(r"H\d+\.[\w-]+", finding.code) else ""

@@ -13,10 +13,17 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.canonical_json import JSON
-from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty, parse_name_set
+from rke2_acceptance.records.applylog.record import (
+    GateRecord,
+    dict_or_empty,
+    list_or_empty,
+    parse_name_set,
+)
 
 _OBSERVED_KEY: Final = "seen"
 _HINT_KEY: Final = "look"
+_ADVICE_KEYS: Final = frozenset({_HINT_KEY, "hint_label", "diagnose_lines"})
+_MAX_ROWS: Final = 50
 
 
 class _Rule(NamedTuple):
@@ -80,9 +87,34 @@ def list_hazards(record: GateRecord) -> list[str]:
 
 def has_interrupted_result(record: GateRecord) -> bool:
     """Return whether the run was ended during the gate. Releases up to 0.7 had no field for it."""
-    return record.found.get("interrupted") is True or bool(
-        re.search("interrupted by SIG|^the run ended before", record.summary)
+    if "interrupted" in record.found:
+        return record.found["interrupted"] is not False
+    return bool(re.search("interrupted by SIG|^the run ended before", record.summary))
+
+
+def list_observations(found: Mapping[str, JSON]) -> list[object]:
+    """Return the logged findings without their advice and without the time spent waiting."""
+    findings = (
+        {key: value for key, value in dict_or_empty(entry).items() if key not in _ADVICE_KEYS}
+        for entry in list_or_empty(found.get("findings"))
     )
+    return [*findings, *(found.get(key) or None for key in ("consequence", "unchecked", "hazards"))]
+
+
+def has_omissions(found: Mapping[str, JSON]) -> bool:
+    """Return whether two different failures could have been logged as these same findings."""
+    if "abbreviated" in found:
+        return found["abbreviated"] is not False
+    entries = map(dict_or_empty, list_or_empty(found.get("findings")))
+    is_cut = any(len(list_or_empty(entry.get("rows"))) >= _MAX_ROWS for entry in entries)
+    text = str(list_observations(found))
+    return is_cut or "more" in found or bool(re.search(r"…|\d more", text))
+
+
+def infer_health_code(observed: str) -> str:
+    """Return the code with which a roll of a release up to 0.7 began a health finding, or ""."""
+    match = re.match(r"H\d+\.[\w-]+", observed)
+    return match[0] if match else ""
 
 
 def get_finding_codes(record: GateRecord) -> list[str | None]:

@@ -14,6 +14,7 @@ from rke2_acceptance.common.findings.catalog import find_entry
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import get_explanations, get_health_code
+from rke2_acceptance.records.applylog.legacy_text import infer_health_code
 from rke2_acceptance.records.report.findings import (
     HINT_LABELS,
     get_record_findings,
@@ -145,7 +146,7 @@ def explain_gate_rows(
     replaced: set[str] = set()
     needed: set[str] = set()
     for finding in (finding for record in records for finding in get_record_findings(record)):
-        code = get_health_code(finding)
+        code = get_health_code(finding) or infer_health_code(finding.observed)
         if repaired and (entry := find_entry(code)):
             is_repaired = finding.copy_with(code=code).id in repaired
             (replaced if is_repaired else needed).add(entry.diagnose or entry.repair)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from rke2_acceptance.cluster.queries.findings import (
     HINT_TYPES,
     Finding,
+    MixedHint,
     get_hint_label,
     mentions_all,
 )
@@ -15,10 +16,11 @@ from rke2_acceptance.cluster.queries.polling import CONDITION_SEPARATOR
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
+from rke2_acceptance.records.applylog.health.results import decode_finding
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, list_finding_entries
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Sequence
+    from collections.abc import Container, Iterable, Mapping, Sequence
 
     from rke2_acceptance.records.applylog.record import GateRecord
 
@@ -45,23 +47,27 @@ class OmittedRow(str):  # noqa: SLOT000
 
 def get_record_findings(record: GateRecord) -> list[Finding]:
     """Return a record's findings, escaped for display. If it has none, its summary is the one."""
-    return [
-        Finding(
-            to_single_line(str(entry.get("seen", ""))),
-            where=to_single_line(str(entry.get("where", ""))),
-            expected=to_single_line(str(entry.get("right", ""))),
-            cause=to_single_line(str(entry.get("cause", ""))),
-            hint=HINT_TYPES.get(str(entry.get("hint_label")), str)(
-                "\n".join(map(to_single_line, str(entry.get("look", "")).split("\n")))
-            ),
-            code=code or "",
-            details=(
-                escape_invisible(str(row)).replace("\n", " ").strip()
-                for row in as_list(entry.get("rows"))
-            ),
-        )
-        for entry, code in zip(list_finding_entries(record), get_finding_codes(record), strict=True)
-    ]
+    entries = zip(list_finding_entries(record), get_finding_codes(record), strict=True)
+    return [decode_finding(_escape_entry(entry) | {"code": code or ""}) for entry, code in entries]
+
+
+def _escape_entry(entry: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields that a card shows as printable text, whatever types the log has."""
+    keys = ("seen", "where", "right", "cause", "hint_label")
+    rows = as_list(entry.get("rows"))
+    return {
+        **{key: to_single_line(str(entry.get(key, ""))) for key in keys},
+        "look": "\n".join(map(to_single_line, str(entry.get("look", "")).split("\n"))),
+        "rows": tuple(escape_invisible(str(row)).replace("\n", " ").strip() for row in rows),
+        "diagnose_lines": entry.get("diagnose_lines"),
+    }
+
+
+def label_steps(finding: Finding) -> dict[str, Sequence[str]]:
+    """Return the lines of a finding's hint under the labels that a card gives them."""
+    if isinstance(finding.hint, MixedHint):
+        return {"diagnose": finding.diagnose, "fix": finding.fix}
+    return {get_hint_label(finding.hint): finding.hint.split("\n")} if finding.hint else {}
 
 
 def as_list(value: object) -> list[Any]:
@@ -104,7 +110,7 @@ def summarize_findings(
     # The condition that was waited for is just the opposite of the headline, so it is cut off.
     since = to_single_line(str(records[0].found.get("since", ""))).partition(CONDITION_SEPARATOR)[0]
     hints = _build_hint_rows(
-        finding.hint for finding in by_cause.values() if finding.code not in omit_hints_for
+        finding for finding in by_cause.values() if finding.code not in omit_hints_for
     )
     return headline, {"observed": observed, "since": [since], **hints}
 
@@ -126,11 +132,12 @@ def _merge_similar_findings(findings: Iterable[Finding]) -> dict[str, list[str]]
     return details
 
 
-def _build_hint_rows(hints: Iterable[str]) -> dict[str, list[str]]:
+def _build_hint_rows(findings: Iterable[Finding]) -> dict[str, list[str]]:
     """Return the lines of the hints, grouped under the labels `diagnose`, `fix` and `next`."""
     by_label: dict[str, list[str]] = {}
-    for hint in filter(None, hints):
-        by_label.setdefault(get_hint_label(hint), []).extend(hint.split("\n"))
+    for finding in findings:
+        for label, steps in label_steps(finding).items():
+            by_label.setdefault(label, []).extend(steps)
     return {label: _merge_host_commands(lines) for label, lines in by_label.items()}
 
 

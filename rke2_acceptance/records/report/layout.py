@@ -6,13 +6,17 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import get_hint_label
 from rke2_acceptance.common.messages.text import get_terminal_width, shorten
 from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.records.report.advice import is_suite_command
 from rke2_acceptance.records.report.cards import CardStatus
 from rke2_acceptance.records.report.explanations import NO_SUSPECT
-from rke2_acceptance.records.report.findings import HINT_LABELS, OmittedRow, get_record_findings
+from rke2_acceptance.records.report.findings import (
+    HINT_LABELS,
+    OmittedRow,
+    get_record_findings,
+    label_steps,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -136,9 +140,8 @@ def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list
         return rows
     if card.records and not card.is_health:
         # For the same reason, all steps of the first finding's hint are shown.
-        hint = get_record_findings(card.records[0])[0].hint
-        if label == get_hint_label(hint):
-            max_rows = max(max_rows, hint.count("\n") + 1)
+        steps = label_steps(get_record_findings(card.records[0])[0])
+        max_rows = max(max_rows, len(steps.get(label, ())))
     # Another finding is more important than the details of one.
     return limit_rows([row for row in rows if not row.startswith("- ")], max_rows)
 

@@ -11,6 +11,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog.errors import EXIT_LOG_UNWRITABLE, LedgerError
 from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.legacy_text import has_omissions
 from rke2_acceptance.records.applylog.record import (
     ACCEPTED_FIELD,
     ACCEPTED_LINES_FIELD,
@@ -27,7 +28,6 @@ from rke2_acceptance.records.report.pages.render import write_log_page
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import parsing
 from rke2_acceptance.session.interrupts import SignalHandler
-from rke2_acceptance.session.order.accepted_gates import has_omissions
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.state import CLUSTER, SIGNAL_HANDLER
 

@@ -2,27 +2,24 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding
-from rke2_acceptance.common.messages.text import is_abbreviated
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.errors import LedgerError
-from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
+from rke2_acceptance.records.applylog.legacy_text import has_omissions, list_observations
 from rke2_acceptance.records.applylog.state import acceptances
 from rke2_acceptance.records.report.advice import make_command_formatter
 from rke2_acceptance.session.outcomes import decide_verdict
-from rke2_acceptance.session.records import MAX_LOGGED_ITEMS, serialize_failure
+from rke2_acceptance.session.records import serialize_failure
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from rke2_acceptance.procedures.model.gate import Gate
     from rke2_acceptance.records.applylog.record import Acceptance, GateRecord
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
-
-_ADVICE_KEYS: Final = frozenset({"look", "hint_label"})
 
 
 def find_lasting_acceptance(run: RunState, attempt: GateAttempt) -> Acceptance | None:
@@ -49,7 +46,7 @@ def _list_differences(run: RunState, attempt: GateAttempt, earlier: GateRecord) 
     verdict, _ = decide_verdict(attempt)
     if attempt.interrupted:
         yield "the gate was interrupted"
-    if verdict is not earlier.measured_verdict or _list_observations(found) != _list_observations(
+    if verdict is not earlier.measured_verdict or list_observations(found) != list_observations(
         earlier.found
     ):
         yield "its findings have changed"
@@ -63,23 +60,6 @@ def _list_differences(run: RunState, attempt: GateAttempt, earlier: GateRecord) 
         yield "the accepted verdict no longer counts"
     if attempt.gate.drill and not acceptances.has_recovered(attempt.gate, run.ledger.read()):
         yield "the cluster has not recovered"
-
-
-def _list_observations(found: Mapping[str, Any]) -> list[object]:
-    """Return the logged findings without their advice and without the time spent waiting."""
-    findings = (
-        {key: value for key, value in dict_or_empty(entry).items() if key not in _ADVICE_KEYS}
-        for entry in list_or_empty(found.get("findings"))
-    )
-    return [*findings, *(found.get(key) or None for key in ("consequence", "unchecked", "hazards"))]
-
-
-def has_omissions(found: Mapping[str, Any]) -> bool:
-    """Return whether two different failures could have been logged as these same findings."""
-    entries = map(dict_or_empty, list_or_empty(found.get("findings")))
-    lists = [found.get("unchecked"), *(entry.get("rows") for entry in entries)]
-    is_cut = any(len(list_or_empty(items)) >= MAX_LOGGED_ITEMS for items in lists)
-    return is_cut or "more" in found or is_abbreviated(str(_list_observations(found)))
 
 
 def find_restore_obstacle(run: RunState, gate: Gate) -> Finding | None:

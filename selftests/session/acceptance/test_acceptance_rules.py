@@ -19,6 +19,7 @@ from rke2_acceptance.common.findings.verdicts import CheckFailedError, Inconclus
 from rke2_acceptance.common.messages.text import format_first_names, join_abbreviated
 from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
 from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.legacy_text import has_omissions
 from rke2_acceptance.records.applylog.record import GateRecord, LineKind
 from rke2_acceptance.records.applylog.state.acceptances import (
     AcceptanceRefusedError,
@@ -26,6 +27,7 @@ from rke2_acceptance.records.applylog.state.acceptances import (
 )
 from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
+from rke2_acceptance.records.report.findings import summarize_findings
 from rke2_acceptance.records.report.pages.render import write_log_page
 from rke2_acceptance.session.commands.accept import _accept
 from rke2_acceptance.session.order.accepted_gates import find_lasting_acceptance
@@ -346,3 +348,29 @@ def _assert_shown_as_accepted(site, gate_id):
     assert f" {gate_id} PASS" not in done
     page = write_log_page(site.ledger.folder, log, now).read_text()
     assert f'>{gate_id}</span><span class="badge ACCEPTED">' in page
+
+
+def test_the_words_of_a_new_record_do_not_refuse_an_acceptance(site):
+    site.measure("E.0", "helm was interrupted by SIGPIPE, and 2 nodes hold the VIP")
+    assert not site.accept("E.0")
+
+
+def test_an_abbreviated_list_ends_an_acceptance_in_any_wording(site, monkeypatch):
+    monkeypatch.setattr("rke2_acceptance.common.messages.text.format_omitted", "another {}".format)
+    names = format_first_names("abc", 1)
+    site.measure("E.0", names)
+    assert not site.accept("E.0")
+    assert site.measure("E.0", names) is Verdict.FAIL
+
+
+@pytest.mark.parametrize("entry", [{"seen": "a and 3 more"}, {"seen": "a…"}, {"rows": ["a"] * 50}])
+def test_omissions_are_inferred_only_for_earlier_releases(entry):
+    assert has_omissions({"findings": [entry]})
+    assert not has_omissions({"findings": [entry], "abbreviated": False})
+
+
+def test_diagnosis_and_repair_keep_their_labels_in_the_log(site):
+    site.measure("E.0", Finding("wrong", diagnose=["read\nthis"], fix=["repair it"]))
+    _, rows = summarize_findings([site.ledger.read().current.records["E.0"]])
+    assert rows["diagnose"] == ["read", "this"]
+    assert rows["fix"] == ["repair it"]

@@ -10,7 +10,7 @@ import msgspec
 from rke2_acceptance.cluster.inventory.access import OUT_OF_REACH, Reason
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import VALUES, Measurement
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import HINT_TYPES, Finding, Level, MixedHint, Urgency
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.legacy_text import infer_reason_code
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
@@ -67,6 +67,13 @@ _ATTRIBUTES: Final = {
     "subject": "where",
     "message": "observed",
 }
+_GATE_ATTRIBUTES: Final = {
+    "seen": "observed",
+    "where": "where",
+    "right": "expected",
+    "rows": "details",
+    "look": "hint",
+}
 
 
 def serialize_finding(finding: Finding) -> dict[str, Any]:
@@ -88,10 +95,19 @@ def get_findings(record: GateRecord) -> list[Finding]:
 
 def parse_findings(facts: Mapping[str, Any]) -> list[Finding]:
     """Return the findings that a check has recorded in its facts."""
-    return [
-        Finding("").copy_with(**{_ATTRIBUTES[key]: value for key, value in row.items()})
-        for row in _decode(facts.get(RESULTS), _LoggedFields)
-    ]
+    return [decode_finding(row) for row in _decode(facts.get(RESULTS), _LoggedFields)]
+
+
+def decode_finding(entry: Mapping[str, Any]) -> Finding:
+    """Return a logged finding, which has either a gate's keys or those of a health check."""
+    names = _ATTRIBUTES | _GATE_ATTRIBUTES
+    parts = {names[key]: value for key, value in entry.items() if key in names}
+    if "hint" in parts:
+        parts["hint"] = HINT_TYPES.get(str(entry.get("hint_label")), str)(parts["hint"])
+        if isinstance(count := entry.get("diagnose_lines"), int):
+            parts["hint"] = MixedHint(parts["hint"])
+            parts["hint"].diagnose_lines = count
+    return Finding(parts.pop("observed")).copy_with(**parts)
 
 
 def get_left_out(record: GateRecord) -> dict[str, Reason]:

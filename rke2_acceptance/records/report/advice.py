@@ -27,6 +27,7 @@ from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuse
 from rke2_acceptance.records.applylog.state.restores import get_restore_step
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
 from rke2_acceptance.records.report import drill_advice
+from rke2_acceptance.records.report.drill_advice import needs_escalation
 from rke2_acceptance.records.report.due_gates import DueRun, describe_attestations, list_due_runs
 from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.report.subcommands import use_subcommand
@@ -373,10 +374,10 @@ def _advise_on_failed_gates(statuses: Sequence[GateStatus], log: LogState) -> Ad
         if blocking.isdisjoint(graph.get_transitive_prerequisites(record.gate))
     )
     gate = graph.get_gate(record.gate)
-    if needs_escalation(gate, record.verdict):
+    if needs_escalation(gate, record, log):
         return Advice(f"STOP: {record.key} is {record.verdict}; {CALL_LEAD_ADVICE}")
     unattested = [record.gate] if needs_attestation(record) else []
-    selected = list(dict.fromkeys([gate, *_find_gates_with_same_cause(record, failing)]))
+    selected = list(dict.fromkeys([gate, *_find_gates_with_same_cause(record, failing, log)]))
     selection = build_rerun_options(graph, selected, unattested)
     repair = [] if was_interrupted(record) else [f"repair what {record.key} reports"]
     advice = Advice(
@@ -395,7 +396,7 @@ def _needs_rerun(record: GateRecord, log: LogState) -> bool:
     """
     gate = gates.get_gate(record.gate)
     urgent = record.verdict is Verdict.FAIL or gate.about_cluster
-    return needs_escalation(gate, record.verdict) or (
+    return needs_escalation(gate, record, log) or (
         urgent and log.rules.can_still_run(gate, has_workers=log.current.has_workers)
     )
 
@@ -499,12 +500,6 @@ def needs_attestation(record: GateRecord) -> bool:
     return attestable and is_requested and record.verdict is Verdict.UNKNOWN
 
 
-def needs_escalation(gate: Gate, verdict: Verdict) -> bool:
-    """Return whether this verdict calls for the lead instead of a command to re-run the gate."""
-    is_built_in_drill = gate.needs_authorization and not gate.is_declared
-    return is_built_in_drill or (gate.attested_with_drill and verdict is Verdict.FAIL)
-
-
 def build_rerun_options(
     graph: TaskGraph, failed_gates: Sequence[Gate], unattested: Container[str] = ()
 ) -> list[str]:
@@ -515,13 +510,13 @@ def build_rerun_options(
 
 
 def _find_gates_with_same_cause(
-    record: GateRecord, failed_records: Iterable[GateRecord]
+    record: GateRecord, failed_records: Iterable[GateRecord], log: LogState
 ) -> Iterator[Gate]:
     """Yield the repeatable gates of the record's phase that failed for the same cause."""
     cause, phase = get_record_findings(record)[0].cause, gates.get_gate(record.gate).phase
     for other in failed_records if cause else ():
         gate = gates.get_gate(other.gate)
-        repeatable = gate.verdict_reusable and not needs_escalation(gate, other.verdict)
+        repeatable = gate.verdict_reusable and not needs_escalation(gate, other, log)
         if repeatable and gate.phase is phase and get_record_findings(other)[0].cause == cause:
             yield gate
 

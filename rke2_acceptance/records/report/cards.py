@@ -37,7 +37,6 @@ from rke2_acceptance.records.report.related_warnings import list_gate_warnings
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from rke2_acceptance.procedures.model.procedure import TaskGraph
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
@@ -307,7 +306,7 @@ def _build_failure_card(
     follow_up = {}
     if log.undo_tracker.running_drills:
         follow_up["first"] = [f"{drill_advice.format_wait_advice(log)}: it may be the cause"]
-    step = _format_rerun_advice(problem.records, log.build_graph(), format_command)
+    step = _format_rerun_advice(problem.records, log, format_command)
     follow_up["re-run" if advice.is_suite_command(step) else "next"] = [step]
     footer = _format_stop_instruction(gate, log)
     return Card(status, gate_names, headline, rows, footer, problem.records, follow_up)
@@ -335,7 +334,7 @@ def _add_symptoms(
 
 
 def _format_rerun_advice(
-    records: Sequence[GateRecord], graph: TaskGraph, format_command: Callable[..., str]
+    records: Sequence[GateRecord], log: LogState, format_command: Callable[..., str]
 ) -> str:
     """Return the command that runs these gates again, or the advice to call the lead."""
     ids = unique_nonempty(record.gate for record in records)
@@ -345,10 +344,13 @@ def _format_rerun_advice(
         kind = find_run_kind(ids)
         marker = kind.get_marker(ids[0]) if kind else "health"
         return format_command(*custom_tests or ("-m", marker))
+    graph = log.build_graph()
     if advice.needs_attestation(records[0]):
         return format_command(*advice.build_rerun_options(graph, runbook_gates[:1], ids))
-    if any(advice.needs_escalation(gate, records[0].verdict) for gate in runbook_gates):
-        return advice.CALL_LEAD_ADVICE
+    for record in records:
+        gate = gates.find_gate(record.gate)
+        if gate and drill_advice.needs_escalation(gate, record, log):
+            return advice.CALL_LEAD_ADVICE
     return format_command(*advice.build_rerun_options(graph, runbook_gates))
 
 

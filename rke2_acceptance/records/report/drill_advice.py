@@ -4,15 +4,36 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, LeftoverLocks
+from rke2_acceptance.cluster.queries.milestones import LOCKING
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.records.applylog.state.drills import SENDING, UNDO_SUFFIX, LeftoverLocks
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.procedures.model.gate import Gate
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _CLEAR_LATCH_OPTION: Final = "--clear-latch=NAME: what was repaired"
+
+
+def needs_escalation(gate: Gate, record: GateRecord, log: LogState) -> bool:
+    """Return whether this result calls for the lead instead of a command to re-run the gate."""
+    if gate.needs_authorization and not gate.is_declared:
+        return not _has_only_taken_lock(record, log)
+    return gate.attested_with_drill and record.verdict is Verdict.FAIL
+
+
+def _has_only_taken_lock(drill: GateRecord, log: LogState) -> bool:
+    """Return whether the log shows that the drill ended before it sent any change."""
+    sent_steps = {
+        str(line.fields.get("step"))
+        for line in log.lines
+        if line.run == drill.run and line.fields.get("gate") == drill.gate
+        if line.fields.get("state") == SENDING
+    }
+    return sent_steps == {LOCKING}
 
 
 def list_due_undos(log: LogState) -> list[GateRecord]:

@@ -13,8 +13,8 @@ from rke2_acceptance.records.report import layout
 from rke2_acceptance.records.report.advice import (
     advise_on_run,
     list_open_problems,
-    needs_escalation,
 )
+from rke2_acceptance.records.report.drill_advice import needs_escalation
 from rke2_acceptance.records.report.due_gates import list_due_runs
 from rke2_acceptance.records.report.impact import describe_impact
 
@@ -120,7 +120,7 @@ def list_remaining_steps(
     """
     graph = log.build_graph()
     if not first.gate_ids or any(
-        needs_escalation(graph.get_gate(record.gate), record.verdict)
+        needs_escalation(graph.get_gate(record.gate), record, log)
         for record in list_open_problems(statuses, log)
     ):
         return [first]

@@ -10,7 +10,7 @@ from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.report.advice import get_next_step
 from rke2_acceptance.records.report.console import format_status_lines
-from selftests.records.applylog.log_builder import AT, OTHER_IDENTITY
+from selftests.records.applylog.log_builder import AT, IDENTITY, OTHER_IDENTITY, build_record
 from selftests.records.applylog.test_done_progress import format_done, get_unsatisfied
 
 LOCK, STOP, RESET = [(step, "sending") for step in ("take the lock", "stop rke2-server", "reset")]
@@ -156,3 +156,16 @@ def test_drill_with_a_verdict_in_a_finished_run_has_no_open_undo(applied):
     )
     assert list_open_undos(applied.add(LineKind.RUN_END)) == []
     assert next(iter(get_unsatisfied(applied))) == "C.6"
+
+
+@pytest.mark.parametrize(
+    ("steps", "advice"),
+    [([LOCK], "--gate=C.6 --authorize=NAME"), ([LOCK, STOP, DONE], "call the lead")],
+)
+def test_only_a_drill_that_has_changed_something_needs_the_lead(applied, steps, advice):
+    add_drill(applied.add(LineKind.RUN_END, status=0), *steps, run="failed")
+    applied.add(
+        LineKind.GATE, "failed", identity=IDENTITY, **build_record("C.6", "FAIL").to_fields()
+    )
+    log = applied.add(LineKind.RUN_END, "failed", status=1).log
+    assert advice in get_next_step(list_gate_statuses(log), log)

@@ -24,6 +24,7 @@ ITEM_ATTRIBUTES = (
     "_fixtureinfo",
     "_report_sections",
     "_repr_failure_py",
+    "_request._fixture_defs",
     "callspec._idlist",
     "config._inicache",
     "config._parser._opt2dest",

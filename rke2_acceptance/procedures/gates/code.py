@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 _IGNORED_FIELDS: Final = frozenset({"ctx", "kind", "type_comment"})
-_ASSERTING_CALLS: Final = frozenset({"fail", "raises", "check_output", "run_expect", "require"})
 
 
 class SourceIndex:
@@ -110,15 +109,6 @@ def _is_condition(node: ast.expr) -> bool:
     if isinstance(node, ast.Attribute):
         return node.attr in {"exists", "succeeded", "failed"} or node.attr.startswith("is_")
     return isinstance(node, ast.Compare)
-
-
-def has_assertion(definition: ast.AST) -> bool:
-    """Return whether the code has an `assert`, a `raise`, or a call that does the same."""
-    return any(
-        isinstance(node, ast.Assert | ast.Raise)
-        or (isinstance(node, ast.Attribute) and node.attr in _ASSERTING_CALLS)
-        for node in ast.walk(definition)
-    )
 
 
 def list_imported_modules(tree: ast.Module) -> set[str]:

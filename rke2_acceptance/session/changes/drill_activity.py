@@ -47,7 +47,12 @@ _PACKAGES_WITH_QUERIES: Final = (
     *("components.", "drills.", "operations.", "session."),
 )
 _RUN_DRILL: Final = (run_drill.__module__, run_drill.__name__)
-_RELAYING_MODULES: Final = (__name__, "drills.read_only_context", "operations.health.context")
+_RELAYING_MODULES: Final = (
+    __name__,
+    "checks.testinfra_usage",
+    "drills.read_only_context",
+    "operations.health.context",
+)
 """The modules of those packages that only pass on a test's commands, as `read_stdout` does."""
 
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import ast
-import linecache
 import re
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.messages.text import shorten
+from rke2_acceptance.session.checks.assertion_tracing import find_assertion
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -39,7 +38,8 @@ def describe_comparison(
 
     The values are taken from the `lines` of pytest's message, which are already redacted.
     """
-    test = _find_assertion(frame, line_number)
+    assertion = find_assertion(frame, line_number)
+    test = assertion.test if assertion else None
     if not isinstance(test, ast.Compare) or len(test.ops) > 1:
         return None
     operator, relation, reversed_relation = _OPERATORS[type(test.ops[0])]
@@ -61,17 +61,6 @@ def describe_comparison(
         expected=f"expected {relation}{expected}",
         details=_name_objects(subject, frame),
     )
-
-
-def _find_assertion(frame: FrameType, line_number: int) -> ast.expr | None:
-    """Return the condition of the `assert` statement at this line of the frame's file."""
-    with suppress(SyntaxError, ValueError):
-        for node in ast.walk(ast.parse("".join(linecache.getlines(frame.f_code.co_filename)))):
-            if isinstance(node, ast.Assert) and node.lineno <= line_number <= (
-                node.end_lineno or 0
-            ):
-                return node.test
-    return None
 
 
 def _name_objects(expression: ast.expr, frame: FrameType) -> list[str]:

@@ -63,7 +63,7 @@ def collect_checks(session: pytest.Session, files: CheckFiles) -> list[pytest.It
         items = collector.collect()
     if collector.problems:
         raise InconclusiveError(format_findings(collector.problems))
-    inspection.inspect_tests(config, items)
+    inspection.inspect_tests(items)
     return items
 
 

@@ -13,32 +13,40 @@ import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.workstation.installation import PACKAGE_DIR, SUITE_DIR
+from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
 from rke2_acceptance.procedures.gates import code
 from rke2_acceptance.procedures.gates.sources import (
     TESTS_DIR,
     find_helper_directory,
     format_location,
 )
-from rke2_acceptance.session.checks import truth_values
+from rke2_acceptance.procedures.model.run_kinds import find_kind_of_path
+from rke2_acceptance.session.checks.assertion_tracing import index_statements, is_user_fixture
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.cluster.inventory.cluster import Cluster
-
+EMPTY_BODY: Final = pytest.StashKey[Finding]()
+"""The finding for a test without a body, which applies unless a fixture asserts something."""
 _BODY_PROBLEM: Final = pytest.StashKey[Finding]()
 
 
-def inspect_tests(config: pytest.Config, items: Iterable[pytest.Item]) -> None:
+def inspect_tests(items: Iterable[pytest.Item]) -> None:
     """Inspect the tests now, because their files may be edited during a long run."""
-    truth_values.refuse_bare_objects(config)
     inspector = _Inspector()
     for item in items:
         if isinstance(item, pytest.Function) and (problem := inspector.find_problem(item)):
             item.stash[_BODY_PROBLEM] = problem
+
+
+def is_released_test(item: pytest.Item) -> bool:
+    """Return whether the test is the suite's own, as opposed to a user's or an edited gate."""
+    if gate := get_gate(item):
+        return not (gate.is_declared or gate.code_digest or EMPTY_BODY in item.stash)
+    is_built_in = item.get_closest_marker("health_check") or find_kind_of_path(item.path)
+    return bool(is_built_in) and item.path.is_relative_to(TESTS_DIR)
 
 
 def require_body(item: pytest.Item) -> None:
@@ -48,7 +56,7 @@ def require_body(item: pytest.Item) -> None:
 
 
 class _Inspector:
-    """Looks at tests together with the helpers and fixtures that they use."""
+    """Looks at tests together with the helpers that they use."""
 
     def __init__(self) -> None:
         self._index = code.SourceIndex()
@@ -74,9 +82,16 @@ class _Inspector:
             return None
         cluster = item.config.stash.get(CLUSTER, None)
         location = format_location(path, function.lineno)
-        if gate and not (code.has_body(function) or self._has_asserting_fixture(item, cluster)):
-            hint = Fix("write its assertions, or have it take `statement` to make it a sign-off")
-            return Finding(f"the test at {location} has no body, so it checks nothing", hint=hint)
+        index_statements(str(path))  # This caches the lines that the running code refers to.
+        if not code.has_body(function):
+            sign_off = ", or have it take `statement` to make it a sign-off" if gate else ""
+            item.stash[EMPTY_BODY] = Finding(
+                f"the test at {location} has no body, so it checks nothing",
+                hint=Fix(f"write its assertions{sign_off}"),
+            )
+            # A placeholder for a drill is refused before it sets the latch.
+            if gate and not any(list_requested_fixtures(item)):
+                return item.stash[EMPTY_BODY]
         # pytest refuses a generator itself, unless a decorator hides it.
         if code.is_generator(function):
             observed = f"the test at {location} is a generator, so its body never runs"
@@ -88,19 +103,6 @@ class _Inspector:
             if (assertion := code.find_always_true_assertion(definition))
         ]
         return min(problems, default=None)
-
-    def _has_asserting_fixture(self, item: pytest.Function, cluster: Cluster | None) -> bool:
-        """Return whether a fixture of the user's, which the test asks for, does the checking."""
-        for fixture in _list_requested_fixtures(item):
-            compiled = inspect.unwrap(fixture).__code__
-            path = Path(compiled.co_filename)
-            if any(map(path.is_relative_to, (PACKAGE_DIR, SUITE_DIR / "fixtures"))):
-                continue
-            if function := self._index.get_functions(path).get(compiled.co_firstlineno):
-                helpers = self._list_helpers(find_helper_directory(path, cluster))
-                if any(map(code.has_assertion, self._index.find_used(function, path, helpers))):
-                    return True
-        return False
 
 
 def _describe_assertion(assertion: ast.Assert, path: Path) -> Finding:
@@ -118,15 +120,16 @@ def _describe_assertion(assertion: ast.Assert, path: Path) -> Finding:
     return Finding(f"{location} asserts {kind}, which is always true", hint=hint)
 
 
-def _list_requested_fixtures(item: pytest.Function) -> Iterator[Callable[..., object]]:
-    """Yield the fixtures that a test names, and theirs. An autouse fixture is not its claim."""
+def list_requested_fixtures(item: pytest.Function) -> Iterator[pytest.FixtureDef[object]]:
+    """Yield the user's fixtures that a test names, and theirs, which leaves out autouse ones."""
     info = item._fixtureinfo
     marked = (name for marker in item.iter_markers("usefixtures") for name in marker.args)
     names = [*info.argnames, *marked]
     for name in names:
         for definition in info.name2fixturedefs.get(name, ())[-1:]:
             names += [argument for argument in definition.argnames if argument not in names]
-            yield definition.func
+            if is_user_fixture(definition.func):
+                yield definition
 
 
 def _list_imported_files(directory: Path) -> tuple[Path, ...]:

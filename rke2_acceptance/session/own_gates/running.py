@@ -19,6 +19,7 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.changes.drill_activity import DrillActivity
+from rke2_acceptance.session.checks.observation import LATE_ERROR, has_asserted
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
 from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
@@ -33,7 +34,6 @@ if TYPE_CHECKING:
 
 _UNWRITABLE_LOG_MESSAGE: Final = "the apply log cannot be written, so the drill was not started"
 _STARTED_DRILL: Final[pytest.StashKey[GateAttempt]] = pytest.StashKey()
-_EXIT_ERROR: Final[pytest.StashKey[Exception]] = pytest.StashKey()
 _MAX_WARNING_LENGTH: Final = 600
 
 
@@ -107,13 +107,19 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     if activity.awaits_recovery:
         hint = Fix("do not catch the errors of `run_drill`")
         raise InconclusiveError(Finding("the test ignored that a fault was not undone", hint=hint))
-    if not (activity.has_confirmed_fault or activity.has_sent_change):
-        observed = "the test takes `drill_context`, but it confirmed no fault and sent no change"
-        hint = Fix(
-            "call `run_drill(drill, watch)` and do not catch its errors, "
-            "or call `pytest.skip` if there is nothing to do"
-        )
-        raise InconclusiveError(Finding(observed, hint=hint))
+    if activity.has_confirmed_fault or activity.has_sent_change:
+        return
+    if activity.context.has_drill:
+        observed = "the test built a drill, but it confirmed no fault and sent no change"
+    elif not has_asserted(item):
+        observed = "the test takes `drill_context`, but it sent no change and reached no assertion"
+    else:
+        return
+    hint = Fix(
+        "call `run_drill(drill, watch)` and do not catch its errors, "
+        "or call `pytest.skip` if there is nothing to do"
+    )
+    raise InconclusiveError(Finding(observed, hint=hint))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -148,7 +154,7 @@ def _wait_for_servers(item: pytest.Item, run: Run, activity: DrillActivity) -> N
         with activity.lab_log.exclude():
             activity.guard.wait_for_servers(on_wait)
     except (CheckFailedError, InconclusiveError, RunInterruptedError) as error:
-        item.stash[_EXIT_ERROR] = error
+        item.stash[LATE_ERROR] = error
         # This is a result of the drill. As an error of its teardown, it could never be a FAIL.
         earlier = attempt.errors.get("call")
         attempt.not_run = None
@@ -167,12 +173,12 @@ def _wait_for_servers(item: pytest.Item, run: Run, activity: DrillActivity) -> N
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> pytest.TestReport | None:
-    """Report servers that have not returned to pytest too, for JUnit, `-x` and `--lf`."""
-    if _EXIT_ERROR not in item.stash or call.excinfo is not None:
+    """Report an error from after the teardown to pytest too, for JUnit, `-x` and `--lf`."""
+    if LATE_ERROR not in item.stash or call.excinfo is not None:
         return None
     report = pytest.TestReport.from_item_and_call(item, call)
     report.outcome = "failed"
-    report.longrepr = sanitize_output(str(item.stash[_EXIT_ERROR]))
+    report.longrepr = sanitize_output(str(item.stash[LATE_ERROR]))
     return report
 
 
@@ -222,7 +228,7 @@ def finish_drill(item: pytest.Item, run: Run) -> None:
     is_fully_observed = has_context or _was_skipped(attempt)
     if attempt.key in passed and not activity.awaits_recovery:
         outcome = {"state": "done"}
-    elif is_fully_observed and not (activity.may_have_left_changes or _EXIT_ERROR in item.stash):
+    elif is_fully_observed and not (activity.may_have_left_changes or LATE_ERROR in item.stash):
         outcome = {"state": "done", "why": "it did not pass, but none of its changes remain"}
     else:
         outcome = {"state": "failed"}

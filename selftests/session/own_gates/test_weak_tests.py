@@ -9,9 +9,9 @@ from testinfra.modules.file import File
 from testinfra.modules.service import Service
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.session.checks.truth_values import refuse_bare_objects
+from rke2_acceptance.session.checks.testinfra_usage import Usage, record_usage
 
-RESULT = CommandResult(None, 1, b"false", b"", b"")
+RESULT = CommandResult(Mock(), 1, b"false", b"", b"")
 SUCCESS = CommandResult(None, 0, b"true", b"", b"")
 HELPERS = """
 def find_failed(results):
@@ -27,20 +27,23 @@ def require_failed(result):
 
 
 @pytest.fixture
-def run_test(tmp_path, request):
+def run_test(tmp_path):
     """Return a function that runs a test's body, with testinfra's objects as a run has them."""
-
-    class Config:
-        add_cleanup = request.addfinalizer
 
     def run(body, result=RESULT):
         path = tmp_path / "test_user.py"
         path.write_text(f"def test(result, service):\n    {body}\n{HELPERS}")
         namespace = {"File": File, "Host": Host, "Mock": Mock}
         exec(compile(path.read_text(), path, "exec"), namespace)
-        namespace["test"](result, Service("rke2-server"))
+        stopped_service = type("Stopped", (Service,), {"is_running": False})("rke2-server")
+        usage = Usage()
+        try:
+            with record_usage(usage, Mock()):
+                namespace["test"](result, stopped_service)
+        finally:
+            for assertion in usage.list_misleading_assertions():
+                raise InconclusiveError(assertion.finding)
 
-    refuse_bare_objects(Config)
     return run
 
 
@@ -53,12 +56,10 @@ def run_test(tmp_path, request):
         ("assert result.failed and service", "is_running"),
         ("assert all(each for each in [result])", "succeeded"),
         ("assert (\n        result\n    )", "succeeded"),
-        ("assert require_failed(result)", "succeeded"),
         ("assert next(iter([result]))", "succeeded"),
         ("assert any(each for each in [result])", "succeeded"),
-        ("assert all(each for each in [result] if each.failed)", "succeeded"),
         ("result = result\n    assert result", "succeeded"),
-        ("assert result\n    assert result.stdout_bytes == b''", "succeeded"),
+        ("assert {'a': result}.get('a')", "succeeded"),
     ],
 )
 def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attribute):
@@ -78,19 +79,21 @@ def test_an_assertion_of_a_bare_object_names_the_attribute(run_test, body, attri
         "assert any(each for each in [result] if each.failed)",
         "found = find_failed([result])\n    assert found, 'nothing has failed'",
         "found = None\n    if result.failed:\n        found = result\n    assert found",
-        "assert {'a': result}.get('a')",
+        "assert require_failed(result)",
+        "assert all(each for each in [result] if each.failed)",
+        "assert result\n    assert result.stdout_bytes == b''",
         "results = [result]\n    assert results[0] and results[0].rc == 1",
         "chosen = result or None\n    assert chosen is result",
         "assert result\n    assert result.stdout_bytes == b''\n    assert result.failed",
         "assert result and result.stdout_bytes == b''",
         "ok = type(result)(None, 0, b'', b'ok', b'')\n    assert ok\n    assert ok.stdout_bytes",
         "assert service\n    assert service.name",
-        "assert {'a': result}.get('a', None)",
-        "assert {'a': result}.pop('a', None)",
-        "assert getattr(type('Found', (), {'result': result}), 'result', None)",
+        "assert getattr(service, 'run', None)",
+        "assert service.run == service.run and service.run in {service.run}",
+        "run = Host(Mock(run=lambda _: result)).run\n    assert run\n    run('false')",
         "check = service.run if service.run else None\n    assert callable(check)",
         "assert service.run.__name__ == 'run'",
-        "assert Host(Mock()).run('true') is not None",
+        "assert Host(Mock(run=lambda _: result)).run('true') is not None",
         "assert Host(Mock(run=lambda _: result)).run_expect([1], 'false')",
     ],
 )
@@ -102,6 +105,10 @@ def test_other_uses_of_the_truth_value_keep_working(run_test, body):
     "body",
     [
         "assert result, 'the fixture has found nothing'",
+        "assert {'a': result}.get('a')",
+        "assert {'a': result}.get('a', None)",
+        "assert {'a': result}.pop('a', None)",
+        "assert getattr(type('Found', (), {'result': result}), 'result', None)",
         "assert Mock(find=lambda: result).find()",
         "assert next(item for item in [result] if item.succeeded)",
         "matches = [item for item in [result] if item.succeeded]\n    assert any(matches)",
@@ -114,10 +121,12 @@ def test_an_object_that_other_code_has_chosen_passes_if_its_attribute_is_true(ru
 @pytest.mark.parametrize(
     "body", ["assert host.run('true')", "reply = host.run('true')\n    assert reply"]
 )
-def test_an_object_straight_from_the_host_is_refused_even_after_a_success(run_test, body):
+def test_an_object_straight_from_the_host_is_refused_only_after_a_failure(run_test, body):
+    source = f"host = Host(Mock(run=lambda _: result))\n    {body}"
+    run_test(source, SUCCESS)
     with pytest.raises(InconclusiveError, match="always true") as error:
-        run_test(f"host = Host(Mock(run=lambda _: result))\n    {body}", SUCCESS)
-    assert error.value.args[0].hint == "assert its attribute `.succeeded`"
+        run_test(source)
+    assert "assert its attribute `.succeeded`" in error.value.args[0].hint
 
 
 @pytest.mark.parametrize(
@@ -186,6 +195,36 @@ def test_a_custom_check_that_cannot_fail_is_unknown_too(repository):
     output = repository.run("checks", status=1)
     assert "checks/sizes.py:1 asserts a tuple" in output
     assert "assert its attribute `.exists`" in output
+
+
+DRILLS = """
+    from rke2_acceptance.api import CommandDrill
+    phase("ops", "Operations")
+
+    @pytest.mark.drill
+    @gate("ops.outside")
+    def test_outside(drill_context, cluster): assert cluster.nodes
+
+    @pytest.mark.drill
+    @gate("ops.failed", on="server-1")
+    def test_failed_command(host): host.run("false")
+
+    @pytest.mark.drill
+    @gate("ops.forgot")
+    def test_forgot(drill_context, cluster):
+        commands = {"fault_command": "true", "undo_command": "true", "probe": "true"}
+        assert CommandDrill(drill_context, cluster.nodes[0], **commands)
+"""
+
+
+@pytest.mark.thorough
+def test_a_drill_without_a_visible_change_passes_unless_it_forgot_to_run(repository):
+    repository.write(DRILLS)
+    output = repository.run("-m", "gate_ops", "--authorize=Ada", status=1)
+    assert list(repository.verdicts.values()) == ["PASS", "PASS", "UNKNOWN"]
+    assert "ops.outside: the suite saw this drill change nothing" in output
+    assert "ops.failed: the test reached no assertion" in output
+    assert "the test built a drill" in output
 
 
 EDITED = """

@@ -1,0 +1,212 @@
+"""Observes a user's test while it runs, and keeps it from passing if it has verified nothing."""
+
+from __future__ import annotations
+
+import traceback
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.session.checks.assertion_tracing import (
+    AssertionTracer,
+    find_assertion,
+    is_user_fixture,
+)
+from rke2_acceptance.session.checks.testinfra_usage import Command, Usage, record_usage
+from rke2_acceptance.session.interrupt_hooks import get_run
+from rke2_acceptance.session.own_gates import inspection
+from rke2_acceptance.session.state import RUN
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Iterator
+
+    from rke2_acceptance.session.outcomes import GateAttempt
+    from rke2_acceptance.session.run import Run
+
+
+class Observation:
+    """What one run of a test or a fixture has done."""
+
+    def __init__(self, function: object) -> None:
+        self.usage = Usage()
+        self.tracer = AssertionTracer(function.__module__)
+
+    @contextmanager
+    def record(self, run: Run) -> Iterator[None]:
+        """Observe the user's code during the block."""
+        with record_usage(self.usage, run.client), self.tracer.trace():
+            yield
+
+
+LATE_ERROR: Final[pytest.StashKey[Exception]] = pytest.StashKey()
+"""Why a test does not pass, if that is known only after its teardown."""
+_TEST: Final[pytest.StashKey[Observation]] = pytest.StashKey()
+_FIXTURES: Final[pytest.StashKey[dict[pytest.FixtureDef[object], Observation]]] = pytest.StashKey()
+
+
+def has_asserted(item: pytest.Item) -> bool:
+    """Return whether the test that was just called, or its fixtures, reached an assertion."""
+    return _TEST in item.stash and item.stash[_TEST].tracer.has_asserted
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
+) -> Generator[None, object, object]:
+    """Observe a user's fixture once, for every test that will get its value."""
+    run = request.config.stash.get(RUN, None)
+    if run is None or not is_user_fixture(fixturedef.func):
+        return (yield)
+    observation = Observation(fixturedef.func)
+    request.config.stash.setdefault(_FIXTURES, {})[fixturedef] = observation
+    with observation.record(run):
+        return (yield)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """Raise `InconclusiveError` if the outcome of a user's test says nothing about the cluster."""
+    run = get_run(item)
+    attempt = run.current if run else None
+    if run is None or attempt is None or attempt.attested:
+        return (yield)
+    if not isinstance(item, pytest.Function) or inspection.is_released_test(item):
+        return (yield)
+    observation = Observation(item.function)
+    usage = observation.usage
+    try:
+        with observation.record(run):
+            yield
+    except (AssertionError, pytest.fail.Exception, pytest.skip.Exception) as error:
+        if attempt.not_run:
+            raise
+        _include_fixtures(observation, item, attempt)
+        if finding := next(_explain_failure(usage, error), None):
+            raise InconclusiveError(finding) from None
+        raise
+    fixtures = _include_fixtures(observation, item, attempt)
+    item.stash[_TEST] = observation
+    findings = [_describe_denial(command) for command in _list_ignored_denials(usage)]
+    findings += [assertion.finding for assertion in usage.list_misleading_assertions()]
+    # A fixture may still assert something in its teardown.
+    if not fixtures:
+        findings += _check_without_assertion(observation, item, attempt)
+    if findings:
+        raise InconclusiveError(findings[0])
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
+    """Count the assertions in the teardown of a test that has passed so far, and add its notes."""
+    run = get_run(item)
+    observation = item.stash.get(_TEST, None)
+    if run is None or run.current is None or observation is None:
+        return (yield)
+    del item.stash[_TEST]
+    attempt = run.current
+    if attempt.errors or attempt.not_run:
+        return (yield)
+    with observation.tracer.trace():
+        yield
+    if finding := next(_check_without_assertion(observation, item, attempt), None):
+        item.stash[LATE_ERROR] = InconclusiveError(finding)
+        attempt.record_error("call", item.stash[LATE_ERROR])
+        return
+    for note in dict.fromkeys(_list_notes(observation, run, attempt)):
+        # These are not warnings, because `--fail-on=warning` would then stop a sound test.
+        attempt.facts.setdefault("notes", []).append(note)
+        run.add_note(f"{redact(attempt.gate.id)}: {note}")
+
+
+def _include_fixtures(
+    observation: Observation, item: pytest.Function, attempt: GateAttempt
+) -> list[pytest.FixtureDef[object]]:
+    """Add what the user's fixtures have done to their test's observation, and return them."""
+    observations = item.config.stash.get(_FIXTURES, {})
+    used = set(item._request._fixture_defs.values())
+    for fixture in list(used):
+        if fixture.argname in fixture.argnames:
+            # It extends the fixture that it overrides.
+            used.update(item._fixtureinfo.name2fixturedefs.get(fixture.argname, ()))
+    fixtures = [fixture for fixture in observations if fixture in used]
+    # A fixture reads the results of those that were set up before it.
+    for fixture in reversed(fixtures):
+        # A shared fixture may run commands whose results only other tests need.
+        is_shared = fixture.scope != "function" and not attempt.gate.drill
+        observation.usage.include(observations[fixture].usage, only_read_commands=is_shared)
+    if inspection.EMPTY_BODY in item.stash and not attempt.gate.is_custom:
+        used = set(inspection.list_requested_fixtures(item))
+    if any(observations[fixture].tracer.has_asserted for fixture in used.intersection(fixtures)):
+        observation.tracer.has_asserted = True
+    return [fixture for fixture in fixtures if fixture in used]
+
+
+def _list_ignored_denials(usage: Usage) -> Iterator[Command]:
+    """Yield the commands that were denied and printed nothing, unless the test has noticed."""
+    for command in usage.commands:
+        has_output = bool(command.result.stdout_bytes.strip())
+        if command.denial and not has_output and not usage.has_read_status_or_error(command):
+            yield command
+
+
+def _describe_denial(command: Command) -> Finding:
+    """Return the finding for a denied command."""
+    return Finding(
+        f'the command at {command.location} printed nothing but the error "{command.denial}"',
+        where=command.result.backend.hostname,
+        hint=Fix("run it inside `with host.sudo():`, or assert `.failed` if it must be denied"),
+    )
+
+
+def _explain_failure(usage: Usage, error: BaseException) -> Iterator[Finding]:
+    """Yield the mistakes that can have made a test fail or skip itself on a healthy cluster."""
+    if isinstance(error, CheckFailedError):
+        return  # The suite has measured this failure itself.
+    for command in _list_ignored_denials(usage):
+        if usage.get_reads(command.result):
+            yield _describe_denial(command)
+    *_, (frame, line) = traceback.walk_tb(error.__traceback__)
+    for assertion in usage.list_misleading_assertions():
+        # `assert not host.file(path)` fails although the file is missing.
+        if assertion.statement is find_assertion(frame, line):
+            yield assertion.finding
+
+
+def _check_without_assertion(
+    observation: Observation, item: pytest.Item, attempt: GateAttempt
+) -> Iterator[Finding]:
+    """Yield the reasons why a test that has reached no assertion cannot pass."""
+    if observation.tracer.has_asserted or attempt.gate.attested:
+        return
+    if inspection.EMPTY_BODY in item.stash:
+        yield item.stash[inspection.EMPTY_BODY]
+    if attempt.gate.drill:
+        return
+    usage = observation.usage
+    for command in usage.commands:
+        result = command.result
+        # `grep` exits 1 without an error if nothing matches, and a loop over that output is sound.
+        is_answer = usage.get_reads(result) and not result.stderr_bytes.strip()
+        if result.failed and not is_answer and not usage.has_read_status_or_error(command):
+            yield Finding(
+                f"the command at {command.location} exited with status {result.rc}, "
+                "but the test ignored that and reached no assertion",
+                where=result.backend.hostname,
+                hint=Fix("assert the result's `.succeeded` or `.failed`"),
+            )
+
+
+def _list_notes(observation: Observation, run: Run, attempt: GateAttempt) -> Iterator[str]:
+    """Yield what the reader of a test's PASS should know."""
+    for command in observation.usage.commands:
+        if command.denial:
+            yield f'the command at {command.location} reported "{command.denial}"'
+    if not (observation.tracer.has_asserted or attempt.gate.attested):
+        yield "the test reached no assertion"
+    activity = run.drill_activity
+    if activity and not (activity.has_confirmed_fault or activity.own_change):
+        yield "the suite saw this drill change nothing, but it cannot see what other tools do"

@@ -1,0 +1,152 @@
+"""What a user's test does at run time decides whether its outcome counts."""
+
+import sys
+
+import pytest
+
+from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer
+
+HEAD = """
+import inspect, subprocess, unittest
+from concurrent.futures import ThreadPoolExecutor
+TOKEN = '/var/lib/rancher/rke2/server/token'
+READ = 'cat /etc/rancher/rke2/rke2.yaml'
+
+def must_fail(result):
+    assert result.failed
+    return result
+"""
+DENIED = ("UNKNOWN", 'the error "permission denied"')
+IGNORED = ("UNKNOWN", "exited with status", "reached no assertion")
+# Each mistake is followed by the nearest tests that are sound.
+CASES = [
+    ("assert 'zzz' not in host.run(READ).stdout", *DENIED),
+    ("assert 'server' in host.run(READ).stdout", *DENIED),
+    ("assert not host.run_test(READ).stdout", *DENIED),
+    ("assert not host.run_expect([0, 1], READ).stdout", *DENIED),
+    ("assert not host.check_output(READ + ' | sort')", *DENIED),
+    ("result = host.run(READ); print(result); assert not result.stdout, result.stderr", *DENIED),
+    ("assert not ThreadPoolExecutor().submit(host.run, READ).result().stdout", *DENIED),
+    ("if not host.run(READ).stdout: pytest.skip('nothing to check')", *DENIED),
+    ("assert not host.run('echo Error \\\\(Forbidden\\\\) >&2; false').stdout", "UNKNOWN"),
+    ("assert host.run(READ).failed", "PASS"),
+    ("assert host.run(READ).succeeded", "FAIL"),
+    ("assert 'denied' in host.run(READ).stderr", "PASS"),
+    ("assert 'denied' in host.run(READ + ' 2>&1').stdout", "PASS"),
+    ("host.run_expect([1], READ)", "PASS"),
+    ("assert not must_fail(host.run(READ)).stdout", "PASS"),
+    ("assert host.run('echo partial; ' + READ).stdout", "PASS"),
+    ("assert host.run(READ).stdout or host.run('sudo -n ' + READ).stdout", "PASS"),
+    ("if not host.run(READ).stdout:\n  with host.sudo(): assert host.run(READ).stdout", "PASS"),
+    ("assert not host.run('echo Could not chdir to /a: Permission denied >&2').stdout", "PASS"),
+    ("host.run('test -f /etc/licence')", *IGNORED),
+    ("for line in host.run('cat /etc/licence').stdout.split():\n  assert line", *IGNORED),
+    ("host.run('test -f /etc/hosts')", "PASS"),
+    ("for line in host.run('grep zzz /etc/hosts').stdout.split():\n  assert not line", "PASS"),
+    ("if host.run('false').succeeded:\n  assert False", "PASS"),
+    ("if host.file('/etc/licence').exists or host.exists('telnet'):\n  assert False", "PASS"),
+    ("host.run('false'); assert host.file('/etc/hosts').exists", "PASS"),
+    ("host.run('false'); host.check_output('true')", "PASS"),
+    ("host.run('false'); subprocess.run(['true'], check=True)", "PASS"),
+    ("host.run('false'); unittest.TestCase().assertEqual(1, 1)", "PASS"),
+    ("host.run('false')\n with pytest.raises(KeyError): {}['a']", "PASS"),
+    ("if host.run('cat /etc/licence').stdout: pytest.fail('it exists')", "PASS"),
+    ("if host.run('cat /etc/licence').stdout:\n  raise AssertionError", "PASS"),
+    (
+        "host.run('false'); ThreadPoolExecutor().submit(must_fail, host.run('false')).result()",
+        "PASS",
+    ),
+    ("assert host.file('/etc/licence')", "UNKNOWN", "`.exists` is false"),
+    ("assert not host.file('/etc/licence')", "UNKNOWN", "`.exists` is false"),
+    ("assert host.file('/etc/licence')\n assert host.file('/etc/hosts').exists", "UNKNOWN"),
+    ("assert host.run_test('false')", "UNKNOWN", "`.succeeded` is false"),
+    ("assert host.file(TOKEN)", "UNKNOWN", "could not be read"),
+    ("assert not host.file('/etc/hosts')", "FAIL"),
+    ("with host.sudo(): assert host.file(TOKEN)", "PASS"),
+    ("file = host.file(TOKEN); assert file\n with host.sudo(): assert file.exists", "PASS"),
+    ("assert host.service('ufw')\n assert not host.service('ufw').is_running", "PASS"),
+    ("assert host.run_expect([0, 1], 'false')", "PASS"),
+    ("assert inspect.ismethod(host.run) and host.run.__self__ is host", "PASS"),
+    ("pass", "UNKNOWN", "has no body"),
+]
+
+
+@pytest.mark.thorough
+def test_mistakes_are_unknown_and_the_nearest_sound_tests_pass(folder):
+    assert folder.decides(CASES, HEAD).status == 1
+
+
+FIXTURES = """
+pytestmark = pytest.mark.nodes("rke-cp01")
+READ = "cat /etc/rancher/rke2/rke2.yaml"
+
+@pytest.fixture(scope="module")
+def verified(host): assert host.file("/etc/hosts").exists
+
+@pytest.fixture
+def verified_later(host):
+    yield
+    assert host.file("/etc/hosts").exists
+
+@pytest.fixture
+def never_verified():
+    for item in []:
+        assert item
+
+@pytest.fixture(scope="module")
+def text(host): return host.run(READ).stdout
+
+@pytest.fixture(scope="module")
+def results(host): return [host.run(READ), host.run("echo a")]
+
+def test_first(verified): pass
+def test_cached(verified): pass
+def test_teardown(verified_later): pass
+def test_dynamic(host, request): host.run("false"); request.getfixturevalue("verified")
+def test_status(results): assert results[0].failed
+def test_other_result(results): assert results[1].stdout
+def test_loop(never_verified): print()
+def test_unknown_output(results): assert "zzz" not in results[0].stdout
+def test_unknown_first(text): assert "zzz" not in text
+def test_unknown_cached(text): assert "zzz" not in text
+def test_unknown_empty(never_verified): pass
+
+class TestSetup:
+    def setup_method(self): assert READ
+    def test_setup(self): pass
+"""
+
+
+@pytest.mark.thorough
+def test_what_a_fixture_does_counts_for_each_of_its_tests(folder):
+    folder.write(FIXTURES)
+    output = " ".join(folder.run("--lab").screen.split())
+    assert len(folder.verdicts) == FIXTURES.count("def test_")
+    for name, verdict in folder.verdicts.items():
+        assert verdict == ("UNKNOWN" if "unknown" in name else "PASS"), folder.outcomes[name]
+    assert "test_loop: the test reached no assertion" in output
+    assert "test_status: the command at" in output
+    assert output.count("reached no assertion") == 1
+
+
+def verify_all(items):
+    for item in items:
+        assert item
+
+
+def test_the_trace_function_of_a_debugger_stays_installed():
+    def debugger(*_):
+        return None
+
+    previous = sys.gettrace()
+    tracer = AssertionTracer(__name__)
+    sys.settrace(debugger)
+    try:
+        with tracer.trace():
+            verify_all([1])
+        installed = sys.gettrace()
+    finally:
+        sys.settrace(previous)
+    assert installed is debugger
+    assert tracer.has_asserted
+    assert sys.getprofile() is None

@@ -33,11 +33,11 @@ import pytest
 
 @pytest.mark.dependency(depends=["C.3"], scope="session")
 def test_every_node():
-    pass
+    assert True
 
 @pytest.mark.dependency(depends=["C.3[rke-cp01]"], scope="session")
 def test_first_node():
-    pass
+    assert True
 """
 OWN_NAME = """
 import pytest
@@ -48,7 +48,7 @@ def test_first():
 
 @pytest.mark.dependency(depends=["{name}"], scope="session")
 def test_second():
-    pass
+    assert True
 """
 
 

@@ -55,11 +55,11 @@ def test_parameters(kube, dsn, tmp_path):
 
 @pytest.mark.parametrize(("user", "password"), [("ada", LEARNED[:3] + end) for end in "ab"])
 def test_parameter_names(kube, user, password):
-    pass
+    assert True
 
 @pytest.mark.parametrize("number", [1, pytest.param(2, id=secrets("id"))], ids=[secrets("ids"), 2])
 def test_ids(kube, number):
-    pass
+    assert True
 
 def test_print(kube, capsys):
     with capsys.disabled():
@@ -122,7 +122,7 @@ def test_unraisable(kube):
     Broken()
 
 def test_docstring(kube):
-    pass
+    assert True
 
 test_docstring.__doc__ = secrets("docstring")
 

@@ -14,7 +14,7 @@ CREATE_MARKER_FILE = "open('ran', 'w').close()"
 @pytest.mark.parametrize("fixture", ["host", "get_host", "kube"])
 @pytest.mark.parametrize("session", [(), ("-p", "rke2_acceptance.session.plugin")])
 def test_no_check_runs_without_a_target(folder, fixture, session):
-    folder.write(f"def test_a({fixture}): {CREATE_MARKER_FILE}\ndef test_unit(): pass")
+    folder.write(f"def test_a({fixture}): {CREATE_MARKER_FILE}\ndef test_unit(): assert True")
     result = folder.run(*session)
     assert result.status == 4, result.text
     assert "--inventory=PATH" in result.text
@@ -41,7 +41,7 @@ def test_other_peoples_tests_are_left_alone(folder, exported):
         ("def test_a(snapshot): assert snapshot == 1", "-p", "theirs"),
         (local, "--hosts=local://"),
         (f"testinfra_hosts = ['local://']\n{local}",),
-        ("@pytest.mark.parametrize('host, kube', [(1, 2)])\ndef test_a(host, kube): pass",),
+        ("@pytest.mark.parametrize('host, kube', [(1, 2)])\ndef test_a(host, kube): assert True",),
     ]:
         folder.write(source)
         result = folder.run(*arguments, PYTHONPATH=str(folder.path), **exported)
@@ -53,7 +53,9 @@ def test_other_peoples_tests_are_left_alone(folder, exported):
 def test_an_exported_inventory_is_used_once_a_test_queries_the_cluster(folder):
     folder.write("def test_a(host, cluster): assert cluster.node(host.check_output('hostname'))")
     folder.write("def test_unit(): assert 1 == 2", "test_unit.py")
-    folder.write("testinfra_hosts = ['ssh://rke-cp02']\ndef test_b(host): pass", "test_named.py")
+    folder.write(
+        "testinfra_hosts = ['ssh://rke-cp02']\ndef test_b(host): assert True", "test_named.py"
+    )
     lab = LabProcess.start([f"--reports={folder.path / 'lab'}"])
     try:
         result = folder.run(RKE2_INVENTORY=str(lab.inventory))

@@ -30,7 +30,7 @@ def test_xfails_in_a_command(host): host.check_output("false")
 @pytest.mark.xfail(run=False)
 def test_is_not_run(host): pass
 @pytest.mark.xfail
-def test_xpasses(host): pass
+def test_xpasses(host): assert True
 """
 
 
@@ -77,7 +77,7 @@ def test_a_molecule_file_runs_without_molecule(folder):
 def test_a(host):
     assert host.ansible.get_variables()["inventory_hostname"] == host.check_output("hostname")
 @pytest.mark.nodes("ops01")
-def test_b(host): pass
+def test_b(host): assert True
 """
     )
     assert folder.run("--lab").status == 0
@@ -154,7 +154,7 @@ def test_allow_skips_does_not_accept_what_could_not_be_checked(folder):
             with subtests.test(): {}["key"]
             with subtests.test(): pytest.skip("later")
         @pytest.mark.xfail(strict=True)
-        def test_i(host): pass
+        def test_i(host): assert True
         @pytest.mark.xfail(raises=KeyError)
         def test_j(host): assert False
     """)
@@ -170,7 +170,7 @@ def test_the_command_does_not_impose_strict_settings_or_the_cache_plugin(folder)
         @pytest.mark.skip_in_prod
         @pytest.mark.xfail
         @pytest.mark.parametrize("value", [1, 1])
-        def test_a(host, value): pass
+        def test_a(host, value): assert True
     """)
     command = [Path(sys.executable).parent / "rke2-acceptance", "-p", "no:cacheprovider"]
     process = subprocess.run(

@@ -10,11 +10,11 @@ pytestmark = pytest.mark.thorough
 CHECKS = """
 from conftest import HELPER
 @pytest.mark.nodes("cp01")
-def test_mine(host): pass
+def test_mine(host): assert True
 @pytest.mark.slow
-def test_slow(): pass
+def test_slow(): assert True
 @pytest.mark.drill
-def test_drill(): pass
+def test_drill(): assert True
 """
 
 

@@ -12,7 +12,7 @@ from selftests.session.suite import WETOPI, log_lines
 pytestmark = pytest.mark.thorough
 
 
-PASSING = "def test_ok():\n    pass\n"
+PASSING = "def test_ok():\n    assert True\n"
 
 
 class Workstation:
@@ -82,7 +82,7 @@ class TestOld(unittest.TestCase):
 
 @pytest.mark.xfail(reason="it may fail")
 def test_passes_after_all():
-    pass
+    assert True
 """
 
 

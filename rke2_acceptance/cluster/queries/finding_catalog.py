@@ -8,7 +8,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 def get_repair(code: str) -> Fix:
     """Return the repair of a health finding, for a gate that has found the same fault."""
     entry = load_catalog()[code]
-    return Fix(entry.repair, *entry.effects)
+    return Fix(entry.repair, *entry.effects, edits=entry.edits)
 
 
 def list_repair_steps(finding: Finding) -> tuple[str, ...]:
@@ -20,10 +20,12 @@ def list_repair_steps(finding: Finding) -> tuple[str, ...]:
     if entry is None:
         return finding.fix
     if not (finding.fix or finding.waived or finding.excused_by):
-        return (Fix(entry.repair, *entry.effects),)
+        return (Fix(entry.repair, *entry.effects, edits=entry.edits),)
     effects = entry.effects - {Effect.HARMLESS}
     return tuple(
-        step if isinstance(step, Fix) and (step.effects or step.requires) else Fix(step, *effects)
+        step
+        if isinstance(step, Fix) and (step.effects or step.requires)
+        else Fix(step, *effects, edits=getattr(step, "edits", None) or entry.edits)
         for step in finding.fix
     )
 

@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.findings import (
     combine_findings,
     get_level,
     require_no_findings,
+    reword,
 )
 from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
 from rke2_acceptance.common.findings.repairs import Effect
@@ -108,9 +109,12 @@ def build_inconclusive_error(
     """
     host, command = output.request.host, output.request.command
     detail = f"{format_request(output.request)} exited with {format_exit_status(output)}"
-    hint_type = Fix if isinstance(hint, Fix) else Diagnose
+    label = hint if isinstance(hint, Fix) else Diagnose()
     return InconclusiveError(
         Finding(
-            observed, where=host, details=[detail], hint=hint_type(f"on {host}: {hint or command}")
+            observed,
+            where=host,
+            details=[detail],
+            hint=reword(label, f"on {host}: {hint or command}"),
         )
     )

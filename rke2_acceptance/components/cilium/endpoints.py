@@ -28,7 +28,7 @@ from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import format_first_names, sanitize
+from rke2_acceptance.common.messages.text import format_first_names, format_omitted, sanitize
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
 
 if TYPE_CHECKING:
@@ -252,7 +252,7 @@ def check_pods_have_endpoints(network: PodNetwork, cluster: Cluster) -> Findings
     ]
     if omitted := findings[_MAX_LISTED_PODS:]:
         findings[_MAX_LISTED_PODS:] = [
-            Finding(f"and {len(omitted)} more pods", hint="the report names them all")
+            Finding(f"and {format_omitted(len(omitted))} pods", hint="the report names them all")
         ]
     # A duplicate address forbids an acceptance of the gate, so it comes first and is never omitted.
     return (*_check_unique_addresses(network), *findings)

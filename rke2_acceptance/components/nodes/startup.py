@@ -170,7 +170,7 @@ class Startup(Observer):
             unit = parse_unit_settings(service, environment)
         except ParseError as error:
             observed = f"systemd would refuse the ExecStart of {name}: {error}"
-            hint = Diagnose(f"sudo systemd-analyze verify {name}")
+            hint = Diagnose(f"run `sudo systemd-analyze verify {name}` on {node.name}")
             raise InvalidFileError(Finding(observed, where=node.name, hint=hint)) from None
         if unit.config_path != CONFIG_PATH:
             files = yield read.subquery(node, _list_config_patterns(unit.config_path))

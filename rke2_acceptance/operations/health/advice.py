@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Role
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
 from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword
 from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.operations.health.repair_filter import Withheld, filter_findings
@@ -18,8 +19,9 @@ def prepare_advice(
     prepared = []
     for finding in filter_findings(findings, ctx, may_send=may_send):
         nodes = finding.where.split(", ")
-        fix = refer_to_role(finding.fix, ctx.cluster, nodes, is_bring_up=is_bring_up)
-        prepared.append(finding if fix == finding.fix else finding.copy_with(fix=fix))
+        steps = list_shown_repair_steps(finding)
+        fix = refer_to_role(steps, ctx.cluster, nodes, is_bring_up=is_bring_up)
+        prepared.append(finding if fix == steps else finding.copy_with(fix=fix))
     return prepared
 
 

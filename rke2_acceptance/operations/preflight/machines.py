@@ -220,7 +220,8 @@ def read_machine(ctx: Context, request: PreflightRequest, node: Node) -> Query[M
         is_running = host.is_running
     except ParseError:
         observed = "systemctl does not describe its services"
-        raise InconclusiveError(Finding(observed, hint=Diagnose("systemctl status"))) from None
+        hint = Diagnose(f"on {node.name}: systemctl status")
+        raise InconclusiveError(Finding(observed, hint=hint)) from None
     machine = Machine(
         host,
         startup,

@@ -16,7 +16,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import (
 )
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
@@ -146,5 +146,8 @@ def check_join_token(roll: RollContext) -> Query[Findings]:
         return ()
     observed = "has a token that is not this cluster's" if token else "has no token"
     source = format_advice(roll.cluster, accepted[0][0], f"sudo cat {DATA_DIR}/server/token")
-    hint = Fix(f"set `token` in {CONFIG_PATH} on {node.name} to the output of this:\n{source}")
+    hint = Fix(
+        f"set `token` in {CONFIG_PATH} on {node.name} to the output of this:\n{source}",
+        edits=Edit.SETTING,
+    )
     return (Finding(f"its configuration {observed}", where=node.name, hint=hint),)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Fix, PermanentFinding
 from rke2_acceptance.cluster.queries.results import excerpt
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.certificates import Certificates
 from rke2_acceptance.components.nodes.rke2_config import CONFIG_PATH
@@ -45,7 +45,11 @@ def check_endpoint(roll: RollContext) -> Query[Findings]:
         where=node.name,
         details=[f"it is valid for {excerpt(', '.join(names))}"],
         fix=(
-            Fix(f"add {host} to `tls-san` in {CONFIG_PATH} on {node.name}", Effect.HARMLESS),
+            Fix(
+                f"add {host} to `tls-san` in {CONFIG_PATH} on {node.name}",
+                Effect.HARMLESS,
+                edits=Edit.SETTING,
+            ),
             Fix(f"on {node.name}: sudo systemctl restart rke2-server", Effect.STOPS_NODE),
         ),
     )

@@ -7,12 +7,12 @@ from unittest.mock import Mock
 import pytest
 
 from rke2_acceptance.cluster.inventory.cluster import Role
-from rke2_acceptance.cluster.queries.findings import Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.known_causes import get_cause, list_causes
 from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.components.nodes.setting_keys import FORMS
 from rke2_acceptance.components.nodes.startup import StartupSettings
-from rke2_acceptance.operations.health.advice import refer_to_role
+from rke2_acceptance.operations.health.advice import prepare_advice, refer_to_role
 from rke2_acceptance.operations.health.repair_filter import Situation, filter_repair
 
 CLUSTER = SimpleNamespace(
@@ -87,3 +87,10 @@ def test_every_known_cause_that_changes_a_setting_declares_it():
         cause.name for cause in list_causes() if change.search(cause.repair) and not cause.edits
     ]
     assert undeclared == []
+
+
+def test_a_health_finding_names_the_role_once_even_if_a_roll_prepares_it_again():
+    ctx = SimpleNamespace(cluster=CLUSTER)
+    prepared = prepare_advice([Finding("no copy", code="H6.no-copy")], ctx)
+    assert prepared[0].count("the rke2-server role's variables") == 1
+    assert prepare_advice(prepared, ctx) == prepared

@@ -13,7 +13,7 @@ import msgspec
 import yaml
 
 from rke2_acceptance.common.findings.catalog.policy import Policy
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 
 DEFAULT_LIMIT: Final = "There is no threshold: it is reported whenever it is observed."
@@ -27,6 +27,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         meaning: What is wrong, and what follows from it.
         repair: What to do about it. It must be safe for every finding with this code.
         effects: What the repair does. Without any, it is withheld while a restore is open.
+        edits: How the repair changes RKE2's settings, if it does.
         diagnose: How to look further, if the finding is only an effect of a cause that its check
             does not measure. A card has this instead of `repair`, which could only guess.
         limit: When it warns or fails. `{name}` stands for that key of the inventory's `limits`.
@@ -38,6 +39,7 @@ class CatalogEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     meaning: str
     repair: str
     effects: frozenset[Effect] = frozenset()
+    edits: Edit | None = None
     diagnose: str = ""
     limit: str = DEFAULT_LIMIT
     accepted_with: tuple[str, ...] = ()

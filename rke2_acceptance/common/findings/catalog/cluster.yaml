@@ -36,6 +36,7 @@ H15.static-pod:
   meaning: A Kubernetes component runs a different version from its node's kubelet.
   repair: Look for an image override in RKE2's configuration, or finish the upgrade.
   effects: [stops-node]
+  edits: in-part
 
 H15.rollout:
   policy: [settles, caused-by-restart]
@@ -840,6 +841,7 @@ H37.address:
   meaning: A node's address does not match the inventory.
   repair: Update the inventory, or give the node its address back and pin it with `node-ip`.
   effects: [harmless]
+  edits: in-part
 
 H37.cni:
   policy: []

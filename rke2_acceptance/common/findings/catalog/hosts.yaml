@@ -91,6 +91,7 @@ H5.disabled:
     Unless another tool backs up etcd, remove `etcd-disable-snapshots` from RKE2's configuration,
     and restart one server at a time.
   effects: [stops-node]
+  edits: server-setting
 
 H5.overdue:
   policy: []
@@ -128,6 +129,7 @@ H6.upload:
     Correct the endpoint, bucket or credentials in the `etcd-s3` settings, and take a snapshot to
     test the upload.
   effects: [changes-etcd]
+  edits: server-setting
 
 H6.no-copy:
   policy: []
@@ -143,6 +145,7 @@ H6.no-copy:
     admin host that is not a server, and name that directory as `operations.snapshots` in the
     inventory.
   effects: [harmless]
+  edits: server-setting
 
 H6.token:
   policy: []
@@ -591,6 +594,7 @@ H40.conntrack:
     `kube-proxy-arg` in the node's RKE2 configuration, which takes effect when RKE2 restarts.
     Raising the sysctl net.netfilter.nf_conntrack_max helps at once, but only until RKE2 restarts.
   effects: [harmless]
+  edits: in-part
 
 H41.bond:
   policy: []

@@ -90,6 +90,7 @@ H25.other-cni:
     Give every server the same `cni` setting. Find out which plugin the pods use before you remove
     the other one.
   effects: [stops]
+  edits: fixed-setting
 
 H25.node:
   policy: [caused-by-restart]

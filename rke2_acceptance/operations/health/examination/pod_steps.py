@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.kube.services import Service
 from rke2_acceptance.cluster.queries.secrets import without_traceback
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.journal import LogEntry
 from rke2_acceptance.operations.health.causes import workload_cause
@@ -138,7 +138,7 @@ def _suspect_missing_proxy(reader: ObjectReader, pod: PodSummary, step: Step) ->
             "localhost:6443 (for Cilium, `kubeProxyReplacement`, `k8sServiceHost` and "
             "`k8sServicePort`), or else remove `disable-kube-proxy`."
         )
-        step.fix = (Fix(give_address, Effect.CHANGES_ETCD, Effect.STOPS),)
+        step.fix = (Fix(give_address, Effect.CHANGES_ETCD, Effect.STOPS, edits=Edit.IN_PART),)
 
 
 def _examine_scheduling(reader: ObjectReader, pod: PodSummary, step: Step) -> None:

@@ -82,7 +82,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_known,
     require_success,
 )
-from rke2_acceptance.common.findings.repairs import Effect, Precondition
+from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.procedures.gates import Gate, GateScope, Phase
 from rke2_acceptance.procedures.model.gate import Step as ProcedureStep
@@ -189,6 +189,7 @@ __all__ = [
     "DrillLocks",
     "DrillMessages",
     "DrillUnits",
+    "Edit",
     "Effect",
     "Endpoint",
     "ExecResult",

@@ -56,6 +56,7 @@ _FAILED_STATIC_POD: Final = re.compile(
     r"H17\.(?:crash-loop|not-ready|restarts) kube-system/"
     r"(?:etcd|kube-(?:apiserver|scheduler|proxy)|(?:kube|cloud)-controller-manager)-(?P<node>.+)"
 )
+_RKE2_UNIT: Final = re.compile(r"rke2-(server|agent)\.service")
 _EXAMINED_WARNINGS: Final = (
     "H32.failed ",
     "H32.cron-job ",
@@ -245,7 +246,7 @@ class Examiner:
                 names = [node.name for node in cluster.etcd_nodes]
             elif finding.code in _SNAPSHOT_CODES and finding.check == "H5":
                 topic = Topic.SNAPSHOTS
-            elif finding.code == "H13.restarts" and "rke2" in finding.observed:
+            elif finding.code == "H13.restarts" and _RKE2_UNIT.search(finding):
                 topic = Topic.RESTARTS
             elif finding.code == "H19.missing":
                 topic = Topic.MANIFESTS

@@ -24,6 +24,8 @@ class FindingCode(StrEnum):
     """The attestation that was given does not contain what the gate requires."""
     NOT_AUTHORIZED = "not-authorized"
     """The gate is a drill, and `--authorize` was not given."""
+    NODE_NOT_READY = "node-not-ready"
+    """A Node object is missing or not Ready."""
     VERSION_PIN = "version-pin"
     """A version differs from the one that the inventory pins."""
     LOCKED = "locked"

@@ -279,6 +279,7 @@ class Finding(str):  # noqa: SLOT000
         suspects: Iterable[str] = (),
         reporter: str = "",
         occurrences: int = 0,
+        shows: str = "",
     ) -> Self:
         """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
         arguments = {
@@ -300,6 +301,7 @@ class Finding(str):  # noqa: SLOT000
             "suspects": tuple(suspects),
             "reporter": reporter,
             "occurrences": occurrences,
+            "shows": shows,
         }
         changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
         if not notify:

@@ -322,6 +322,7 @@ def build_unregistered_finding(node: Node) -> str:
         details=details,
         hint=format_unit_hint(node.name, get_rke2_unit_name(node)),
         may_be_effect=True,
+        shows=FindingCode.NODE_NOT_READY,
     )
 
 
@@ -332,7 +333,9 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         heartbeat.node,
         format_unit_hint(heartbeat.name, _RKE2_UNIT_GLOB),
     )
-    build_finding = partial(Finding, where=name, hint=kubelet_hint, may_be_effect=True)
+    build_finding = partial(
+        Finding, where=name, hint=kubelet_hint, may_be_effect=True, shows=FindingCode.NODE_NOT_READY
+    )
     node_hint = Diagnose(f"kubectl describe node {name}")
     network_hint = _CILIUM_AGENT_HINT if heartbeat.runs_cilium else node_hint
     if node is None:
@@ -420,6 +423,7 @@ def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) ->
             details=details,
             hint=format_unit_hint(name, unit),
             may_be_effect=True,
+            shows=FindingCode.NODE_NOT_READY,
         )
         for name, unit in ((node.name, get_rke2_unit_name(node)) for node in nodes)
         if name not in registered_nodes.names

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -177,7 +178,7 @@ def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     cni = [name for name in by_daemon_set if re.fullmatch(CNI_AGENT, name)]
     if not cni and roll.cluster.network.cni is not Cni.OTHER:
         observed = f"{node.name} has no pod of the CNI ({roll.cluster.network.cni})"
-        return (Finding(observed, hint=Diagnose("kubectl get daemonsets -A")),)
+        return (Finding(observed, hint=Diagnose("kubectl get daemonsets -A"), may_be_effect=True),)
     findings = {
         name: Finding(
             f"the {'CNI ' if name in cni else ''}pod of DaemonSet {name} on {node.name} is "
@@ -205,7 +206,8 @@ def check_uncordoned(roll: RollContext) -> Query[Findings]:
     name = roll.node.name
     registered = yield roll.query(Nodes).node_object.subquery(roll.node)
     if registered is None:
-        return (Finding(f"{name} is not registered", hint=format_log_hint(roll.node)),)
+        hint = format_log_hint(roll.node)
+        return (Finding(f"{name} is not registered", hint=hint, shows=FindingCode.NODE_NOT_READY),)
     state = "cordoned" if registered.unschedulable else "schedulable"
     roll.record_observed(f"The API reports {name} as {state}.", "node.schedulable")
     if not registered.unschedulable:

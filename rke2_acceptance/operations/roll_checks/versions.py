@@ -105,7 +105,8 @@ def check_kubelet_version(roll: RollContext) -> Query[Findings]:
         return ()
     registered = yield roll.query(Nodes).node_object.subquery(node)
     if registered is None:
-        return (Finding(f"{node.name} is not registered", hint=format_log_hint(node)),)
+        observed = f"{node.name} is not registered"
+        return (Finding(observed, hint=format_log_hint(node), shows=FindingCode.NODE_NOT_READY),)
     if (running := normalize_version(registered.kubelet)) == normalize_version(target):
         return ()
     observed = f"the kubelet is {running}, expected {target}: the new one has not reported"

@@ -6,6 +6,7 @@ import re
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX, WORKLOAD_KINDS
 from rke2_acceptance.operations.health.causes import workload_cause
 from rke2_acceptance.operations.health.examination.object_reader import is_platform_namespace
@@ -75,8 +76,6 @@ _TEST_OBJECT_KINDS: Final = {
 }
 _ETCD_CODES: Final = frozenset({"H10.stopped", "H10.unresponsive"})
 _NAMESPACED_NAME: Final = re.compile(r"[a-z0-9-]+/[a-z0-9.-]+")
-_ABOUT_PODS: Final = re.compile(r"kubectl -n |\b(pods?|cilium|hubble)\b")
-_ABOUT_READINESS: Final = re.compile(r"ready|taint|registered")
 _NAME: Final = re.compile(r"[\w-]+(?:\.[\w-]+)*")
 _LABEL: Final = re.compile(r"([\w./-]+)=([\w.-]+)")
 
@@ -111,14 +110,17 @@ def list_subjects(reader: ObjectReader, finding: Finding) -> list[Subject]:
 
 
 def _list_named_subjects(reader: ObjectReader, finding: Finding) -> list[Subject]:
-    """Return the place of a gate's finding, and the platform's workloads that it mentions."""
+    """Return the place of a gate's finding, and the platform's workloads that it mentions.
+
+    Only names, labels and commands are taken from the text, so its wording decides nothing.
+    """
     if _NAMESPACED_NAME.fullmatch(finding.where):
         return [Subject(Kind.WORKLOAD, finding.where)]
     text = finding.lower()
     names = set(_NAME.findall(text))
     labels = set(_LABEL.findall(text))
     subjects = []
-    if _ABOUT_PODS.search(text):
+    if finding.may_be_effect or "kubectl -n " in text:
         broken = list(filter(is_broken, reader.platform_pods))
         pods = [pod for pod in broken if pod.name in names] or [
             pod
@@ -128,14 +130,19 @@ def _list_named_subjects(reader: ObjectReader, finding: Finding) -> list[Subject
             if finding.where == pod.node or finding.where not in reader.nodes
         ]
         subjects += [Subject(Kind.POD, str(pod)) for pod in pods]
-    if "no pod" in text or "does not exist" in text:
-        subjects += [
+        present = {
+            pod.workload
+            for pod in reader.platform_pods
+            if finding.where == pod.node or finding.where not in reader.nodes
+        }
+        subjects = subjects or [
             Subject(Kind.WORKLOAD, str(workload))
             for workload in reader.list_objects(*WORKLOAD_KINDS)
             if is_platform_namespace(reader.ctx.cluster, workload.namespace)
+            if str(workload) not in present
             if workload.name in names or labels & workload.metadata.labels.items()
         ]
-    if _ABOUT_READINESS.search(finding.headline.lower()):
+    if finding.shows == FindingCode.NODE_NOT_READY or (finding.may_be_effect and "kubectl" in text):
         nodes = [node.name for node in reader.ctx.cluster.nodes if node.name in names]
         subjects += [Subject(Kind.NODE, name) for name in nodes]
     return subjects

@@ -11,7 +11,7 @@ from rke2_acceptance.operations.health.rolls import list_suspects
 from selftests.operations.health.harness import fault
 from selftests.operations.health.test_lab_faults import BREAKING
 from selftests.operations.rolls.report.builders import build_roll
-from selftests.rewording import MISLEADING, reworded_findings
+from selftests.rewording import MISLEADING, list_groups, list_withheld, reworded_findings
 
 pytestmark = pytest.mark.thorough
 
@@ -20,15 +20,18 @@ SERVER = "rke-cp02"
 
 
 def list_decisions(ctx):
-    """Return what decides a verdict: without a roll, and with a reserved or a skipped server."""
+    """Return the verdicts and cards: without a roll, and with a reserved or a skipped server."""
     reserved = replace(ctx, roll=build_roll(("reserved", SERVER)))
-    return [
-        {
+    decisions = []
+    for context in (ctx, reserved, replace(ctx, skipped=[SERVER])):
+        findings = run_health_check(replace(context, facts={}))
+        suspects = {
             (finding.id, finding.rank, finding.occurrences): list_suspects(finding, ctx.cluster)
-            for finding in run_health_check(replace(context, facts={}))
+            for finding in findings
         }
-        for context in (ctx, reserved, replace(ctx, skipped=[SERVER]))
-    ]
+        withheld = {finding.id: list_withheld(finding) for finding in findings}
+        decisions.append((suspects, withheld, list_groups(findings)))
+    return decisions
 
 
 def compare_wordings(lab, checks, *changes, **options):

@@ -62,6 +62,7 @@ from rke2_acceptance.components.vip.vip import (
 from rke2_acceptance.components.workers.agents import (
     check_worker_joined,
     check_worker_joins_through_vip,
+    format_label_repair,
     format_taint,
 )
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
@@ -414,7 +415,7 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
                 assert name in values, f"{name} is not registered under that name"
         for name in sorted(workers & values.keys()):
             value = values[name]
-            with softly(name, Diagnose(f"on {name}: sudo grep -rl {label.key} /etc/rancher/rke2")):
+            with softly(name, format_label_repair(name, label)):
                 assert value == label.value, f"{label.key} is {value!r}, expected {label.value!r}"
         for name in sorted(set(labelled) - listed):
             with softly(name, format_unlisted_node_hint(name), may_be_effect=True):

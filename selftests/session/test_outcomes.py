@@ -6,9 +6,10 @@ from datetime import UTC, datetime
 
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.interrupts import SignalHandler
@@ -208,3 +209,8 @@ def test_a_run_under_nohup_outlives_its_terminal():
     finally:
         handler.restore()
         signal.signal(signal.SIGHUP, original)
+
+
+def test_a_summary_keeps_the_steps_of_a_hint_apart():
+    finding = Finding("it is closed", diagnose=["nft list ruleset"], fix=["open it"])
+    assert summarize_error(CheckFailedError(finding)).endswith("nft list ruleset; open it")

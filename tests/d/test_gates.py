@@ -123,8 +123,10 @@ def test_the_kubelets_kubeconfig_is_private(host: Host, node: Node, record: Reco
         assert not file.is_symlink, "kubelet.kubeconfig is a link, expected a regular file"
         owner = file.user
         mode = file.mode
-        assert owner == "root", f"kubelet.kubeconfig belongs to {owner}, expected root"
-        assert mode == 0o600, f"kubelet.kubeconfig has mode {mode:o}, expected 600"
+        repair = f"on {node.name}: sudo chown root {file.path} && sudo chmod 600 {file.path}"
+        with explain_failure(hint=Fix(repair)):
+            assert owner == "root", f"kubelet.kubeconfig belongs to {owner}, expected root"
+            assert mode == 0o600, f"kubelet.kubeconfig has mode {mode:o}, expected 600"
         assert file.size > 0, "kubelet.kubeconfig is empty, expected the kubelet's settings"
     record("observed", f"{file.path} belongs to {owner} and has mode {mode:o}.")
 

@@ -32,7 +32,8 @@ NO_SUSPECT: Final = "none was found; what follows may not show the cause"
 _MAX_QUOTES: Final = 3
 _MAX_NAMES: Final = 3
 _MAX_OBJECTS: Final = 2
-_ENDING_LENGTH: Final = 100
+_ENDING_LENGTH: Final = 75
+_WHITE_SPACE: Final = re.compile(r"\s|\\[nrt]")
 _SERVER_POD: Final = re.compile(r"pod kube-system/(?:etcd|kube-apiserver)-(.+)")
 _EFFECTS_OF_SHARED_ADDRESS: Final = frozenset(
     {"H10.unreachable", "H15.inventory", "H34.unreachable", "H37.address"}
@@ -130,7 +131,7 @@ def _inherit_explanation(main: Finding, explanations: Iterable[Explanation]) -> 
         for row in explanations
         if row.chain and row.suspect and main.id not in row.findings
         if not {main.id, main.cause}.isdisjoint(row.causes)
-        or any(_get_ending(line) in observed for line in row.logged)
+        or any(_is_quoted_in(line, observed) for line in row.logged)
     ]
     return sorted(related, key=lambda row: (not row.is_conclusive, row.is_about_tenant))[:1]
 
@@ -193,9 +194,10 @@ def _prefer_objects(explanations: Sequence[Explanation]) -> list[Explanation]:
     return [row for row in explanations if row.is_conclusive or f"node {row.node}" not in explained]
 
 
-def _get_ending(quote: str) -> str:
-    """Return the end of a quoted error, which an event and a status have in common."""
-    return quote.partition(": ")[2][-_ENDING_LENGTH:]
+def _is_quoted_in(quote: str, text: str) -> bool:
+    """Return whether the text has the end of a quoted error, however its lines were joined."""
+    ending = _WHITE_SPACE.sub("", quote.partition(": ")[2])[-_ENDING_LENGTH:]
+    return ending in _WHITE_SPACE.sub("", text)
 
 
 def add_explanations(
@@ -228,7 +230,7 @@ def add_explanations(
     observed = " ".join(rows.get("observed", [])[:2])
 
     def list_new_quotes(row: Explanation) -> list[str]:
-        new = [line for line in row.logged if _get_ending(line) not in observed]
+        new = [line for line in row.logged if not _is_quoted_in(line, observed)]
         return list(new if row.chain else row.logged)[:quotes_per_node]
 
     # What was logged and examined about an object already names it.

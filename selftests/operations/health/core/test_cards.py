@@ -171,3 +171,10 @@ def test_timeouts_of_different_lengths_are_one_problem():
         for number, message in enumerate(messages, 1)
     ]
     assert [len(problem.findings) for problem in group_by_cause(findings)] == [2, 1, 1]
+
+
+def test_an_event_with_several_lines_is_quoted_once():
+    quote = "event of pod a: sysfs write failed map failed"
+    explanation = Explanation("pod a", (quote,), chain=("pod a",))
+    observed = [r"first warning: `sysfs write failed\nmap failed`"]
+    assert add_explanations({"observed": observed}, [explanation], None)["logged"] == []

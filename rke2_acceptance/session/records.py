@@ -112,7 +112,7 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     has_ended = attempt.call_completed or bool(attempt.errors.keys() & {"setup", "call"})
     has_signal = any(finding.code == FindingCode.INTERRUPTED for finding in findings)
     found["interrupted"] = attempt.interrupted or has_signal or not (attempt.errors and has_ended)
-    lists = [findings, unchecked, *(finding.details for finding in findings)]
+    lists: list[Sequence[str]] = [findings, unchecked, *(finding.details for finding in findings)]
     is_cut = any(len(items) > MAX_LOGGED_ITEMS for items in lists)
     found["abbreviated"] = is_cut or is_abbreviated(str(list_observations(found)))
     return found

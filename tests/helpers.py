@@ -39,7 +39,7 @@ from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, OPERATOR_LOGS
-from rke2_acceptance.components.nodes.readiness import format_unlisted_node_hint
+from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS, format_unlisted_node_hint
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.nodes.units import (
     check_no_crash_loop,
@@ -373,6 +373,11 @@ def get_ceph_settings(cluster: Cluster) -> tuple[Ceph, SecretRef]:
 def get_control_plane_taint(cluster: Cluster) -> str:
     """Return the taint that the inventory expects on servers, as `key=value:effect`."""
     return format_taint(require_setting(cluster.control_plane_taint, "control_plane_taint"))
+
+
+def are_not_ready_taints(taints: Iterable[V1Taint] | None) -> bool:
+    """Return whether Kubernetes or Cilium has set all of these because the node is not ready."""
+    return all(taint.key in NOT_READY_TAINTS for taint in taints or ())
 
 
 def format_taints(taints: Iterable[V1Taint] | None) -> list[str]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
-from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
+from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause, is_shown_by_gate
 from rke2_acceptance.operations.health.examination.gate_causes import Causes
 
 if TYPE_CHECKING:
@@ -36,9 +36,15 @@ def match_causes(
         _list_options(cluster, gate_causes, finding, is_inconclusive=is_inconclusive)
         for finding in findings
     ]
-    names = {name.partition(" ")[0] for groups in options for row in groups for name in row}
-    causes = Causes() if names.isdisjoint(Cause) else measure()
-    used: dict[str, Finding] = {}
+    is_worth_measuring = Cause.GATEWAY_DOWN in gate_causes or any(
+        finding.may_be_effect
+        or finding.code == FindingCode.CHANGE_NOTHING
+        or (is_inconclusive and finding.cause)
+        for finding in findings
+    )
+    causes = measure() if is_worth_measuring else Causes()
+    # A host that is down is reported even if it explains none of the findings.
+    used = {cause.id: cause for cause in causes.by_name.values() if cause.code == Cause.UNREACHABLE}
     linked = []
     unexplained = []
     for finding, groups in zip(findings, options, strict=True):
@@ -55,9 +61,9 @@ def match_causes(
             # A second cluster must be read first, and its card says which servers are down.
             if not has_split_etcd(findings):
                 used |= {cause.id: cause for cause in _list_outages(cluster, causes, finding)}
-            # Whether the gates among these names have failed is known only after the run.
-            gates = groups[0] if len(groups) == 1 and not finding.cause else []
-            linked.append(finding.copy_with(symptom_of=tuple(filter(_is_gate, gates))))
+            shared = [name for name in groups[0] if all(name in group for group in groups)]
+            links = tuple(filter(is_shown_by_gate, shared)) if finding.may_be_effect else ()
+            linked.append(finding.copy_with(symptom_of=links))
     return Match(linked, unexplained, list(used.values()))
 
 
@@ -85,23 +91,17 @@ def _list_options(
         declared = [name for name in declared if name != Cause.ENDPOINT_DOWN]
     return [
         [name.replace("{node}", subject) for name in (*finding.symptom_of, *declared)]
-        for subject in subjects or [""]
+        for subject in subjects or [finding.where]
     ]
 
 
 def _find_cause(causes: Causes, finding: Finding, names: Iterable[str]) -> Finding | None:
     """Return the measured fault that explains the finding, if one does."""
     present = [causes.by_name[name] for name in names if name in causes.by_name]
-    if not finding.cause:
-        return next(iter(present), None)
-    # A finding that states its own cause is a separate problem, with these exceptions.
-    for cause in present:
-        is_same = finding.cause in {cause.cause, cause.observed}
-        is_missing_file = cause.code == Cause.RKE2_ABSENT and cause.where in finding.cause
-        is_about_endpoint = finding.shows == Cause.ENDPOINT_DOWN
-        if is_same or is_missing_file or is_about_endpoint:
-            return cause
-    return None
+    if not finding.may_be_effect:
+        # The measurement may have met the very same fault, which is then reported once.
+        present = [cause for cause in present if finding.cause and cause.cause == finding.cause]
+    return next(iter(present), None)
 
 
 def has_split_etcd(findings: Iterable[Finding]) -> bool:
@@ -124,8 +124,3 @@ def _list_outages(cluster: Cluster, causes: Causes, finding: Finding) -> list[Fi
         ]
     faults = (causes.find([name]) for name in names)
     return [cause for fault in faults if fault for cause in causes.list_chain(fault)]
-
-
-def _is_gate(name: str) -> bool:
-    """Return whether a name in `symptom_of` stands for the failure of a gate."""
-    return name[:1].isupper()

@@ -106,10 +106,22 @@ class CauseFinder:
             return self._causes
         has_passed = run.verdicts.get(run.graph.rules.membership_gate or "") is Verdict.PASS
         has_formed = has_passed or self._has_formed_in_log
+        not_due = {
+            node.name
+            for node in nodes
+            if not run.graph.rules.is_node_due(
+                attempt.gate.phase,
+                is_first=node == cluster.first_control_plane,
+                is_worker=node in workers,
+            )
+            if node in workers or not has_formed
+        }
 
         def measure(client: Client) -> Causes:
             ctx = self._create_context(client)
-            query = query_causes(ctx, nodes, has_api_access=has_api_access, has_formed=has_formed)
+            query = query_causes(
+                ctx, nodes, has_api_access=has_api_access, has_formed=has_formed, not_due=not_due
+            )
             return run_query(ctx.client, query)
 
         # Refreshing would repeat a request that has just timed out.
@@ -158,13 +170,13 @@ class CauseFinder:
         for cause in prepare_advice(used, ctx, may_send=may_send, is_bring_up=is_bring_up):
             rows = self._explanations.get(cause.id, [])
             # The same fault on several nodes is one cause, unless their suspects differ.
-            parts = [cause.observed.replace(cause.where, ""), *(row.suspect for row in rows)]
+            parts = [cause.cause or cause.code, *(row.suspect for row in rows)]
             if cause.fix and cause.diagnose:
                 # These commands are shown with those of the examination.
                 commands = tuple(adapt_advice(cluster, step) for step in cause.diagnose)
                 rows = [*rows, Explanation(cause.where, diagnose=commands, findings=(cause.id,))]
             stored = cause.copy_with(diagnose=()) if cause.fix else cause
-            stored = stored.copy_with(cause=cause.cause or " ".join(parts))
+            stored = stored.copy_with(cause=" ".join(parts))
             entries.append(serialize_finding(stored, cluster, has_links=True))
             explanations += rows
         if entries:

@@ -17,6 +17,7 @@ from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
 
 from ..helpers import (
     Record,
+    are_not_ready_taints,
     assert_after_join,
     assert_agent_stays_joined,
     assert_once_node_is_ready,
@@ -118,8 +119,9 @@ def test_the_kubelets_kubeconfig_is_private(host: Host, node: Node, record: Reco
     """
     file = host.file(f"{node.data_dir}/agent/kubelet.kubeconfig")
     hint = Diagnose(f"on {node.name}: sudo stat {file.path}; sudo journalctl -u rke2-agent -n 50")
-    with host.sudo(), explain_failure(node.name, hint):
+    with host.sudo(), explain_failure(node.name, hint, may_be_effect=True):
         assert file.is_file, "there is no file kubelet.kubeconfig, expected the agent to write it"
+    with host.sudo(), explain_failure(node.name, hint):
         assert not file.is_symlink, "kubelet.kubeconfig is a link, expected a regular file"
         owner = file.user
         mode = file.mode
@@ -168,6 +170,7 @@ def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Recor
         spec = client.CoreV1Api(kube).read_node(node.name).spec
     taints = format_taints(spec.taints)
     record("taints", taints)
-    with explain_failure(node.name, Diagnose(f"kubectl describe node {node.name}")):
+    hint = Diagnose(f"kubectl describe node {node.name}")
+    with explain_failure(node.name, hint, may_be_effect=are_not_ready_taints(spec.taints)):
         assert not taints, f"{node.name} has the taint {', '.join(taints)}, expected none"
     record("observed", describe_taints({node.name: taints}))

@@ -105,7 +105,7 @@ def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record
     for name, kind in owner_kinds.items():
         workload = "statefulset" if kind == "StatefulSet" else "deployment"
         hint = Diagnose(f"kubectl -n {namespace} describe {workload} {name}")
-        with softly(hint=hint, may_be_effect=True):
+        with softly(name, hint, may_be_effect=True):
             assert (name, kind) in components, f"{name} has 0 pods, expected 1"
     for name, pod in long_running:
         with softly(pod.metadata.name, Diagnose(f"kubectl -n {namespace} get pods -o wide")):

@@ -14,6 +14,8 @@ class FindingCode(StrEnum):
     """The gate checks the state after a restore, and the log has no restore."""
     PREREQUISITE = "prerequisite"
     """The gate is blocked only because earlier gates have not passed."""
+    UNIDENTIFIED = "unidentified"
+    """The gate is blocked because no server can say whether this is the cluster of the log."""
     DEFERRED = "deferred"
     """No further node of a roll can go until the reserved ones have passed."""
     OUT_OF_TURN = "out-of-turn"

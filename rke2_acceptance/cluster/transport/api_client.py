@@ -210,7 +210,9 @@ class ObjectNotFoundError(NotFoundException, CheckFailedError):
         self._name = "/".join(path.split("/")[-2:])
 
     def __str__(self) -> str:
-        return Finding(f"the API has no {self._name}", expected="expected it to exist")
+        return Finding(
+            f"the API has no {self._name}", expected="expected it to exist", may_be_effect=True
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,6 +51,15 @@ class Cause(StrEnum):
         return f"{self} {node}"
 
 
+def is_shown_by_gate(name: str) -> bool:
+    """Return whether a name in `symptom_of` is that of a gate, or of a fault that a gate `shows`.
+
+    Such a cause is not measured, so whether it is present is known only after the run.
+    """
+    shown = {Cause.CHECK_SCRIPT, Cause.TUNNEL_BLOCKED, Cause.POD_DOWN}
+    return name[:1].isupper() or name.partition(" ")[0] in shown
+
+
 HAZARDS: Final[dict[str, str]] = {
     Cause.ETCD_SPLIT: "a second etcd cluster",
     Cause.DUPLICATE_ADDRESS: "a duplicate address",

@@ -173,7 +173,7 @@ def require_reachable_without_policy(attempt: WgetAttempt, server: str) -> None:
     if attempt.reachability != Reachability.REACHED:
         message = "the baseline failed: the probe cannot reach the server even without a policy"
         hint = "check DNS (D2.dns), the service's endpoints, and the pods of the CNI"
-        causes = [Cause.COREDNS] if attempt.reachability is Reachability.OTHER else []
+        causes = [Cause.COREDNS, "D2.dns"] if attempt.reachability is Reachability.OTHER else []
         raise InconclusiveError(
             Finding(
                 message,

@@ -367,6 +367,7 @@ def check_cilium_deployments(
                     f"{RELAY_DEPLOYMENT} is disabled",
                     expected="expected it to be enabled",
                     hint=values_hint,
+                    may_be_effect=is_uninstalled(status),
                 ),
             )
         elif name in disabled:

@@ -56,7 +56,9 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
         if not any(pod.mirror for pod in pod_list.on_node(node)):
             reason = "etcd and kube-apiserver run there, so the list is not complete"
             unknown.append(
-                build_finding(f"the API lists no mirror pod on {node}", details=[reason])
+                build_finding(
+                    f"the API lists no mirror pod on {node}", details=[reason], may_be_effect=True
+                )
             )
     return combine_findings(findings, unknown)
 

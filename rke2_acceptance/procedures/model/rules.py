@@ -105,6 +105,10 @@ class Rules:
         """Return whether the suite has a credential for the Kubernetes API during the step."""
         return True
 
+    def is_node_due(self, step: Step, *, is_first: bool, is_worker: bool) -> bool:
+        """Return whether RKE2 must be installed on such a node by this step."""
+        return True
+
     def can_block(self, step: Step, *, has_workers: bool) -> bool:
         """Return whether the step's gates can still block other gates."""
         return True

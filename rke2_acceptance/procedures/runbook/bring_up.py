@@ -146,6 +146,12 @@ class _BringUpRules(Rules):
         """Return True from phase E onwards, which puts the kubeconfig on the bastion."""
         return step.position >= Phase.E.position
 
+    def is_node_due(self, step: Step, *, is_first: bool, is_worker: bool) -> bool:
+        """Return True from phase B for the first server, C for the others and D for workers."""
+        if is_worker:
+            return step.position >= Phase.D.position
+        return step.position >= (Phase.B if is_first else Phase.C).position
+
     def can_block(self, step: Step, *, has_workers: bool) -> bool:
         """Return False for phase 0 once workers have joined."""
         return not (has_workers and step is Phase.ZERO)

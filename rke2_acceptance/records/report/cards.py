@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -15,6 +15,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.explanations import CAUSES
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_drill_history
@@ -84,6 +85,15 @@ class CardStatus(StrEnum):
         return self in {CardStatus.UNDO_FAILED, CardStatus.UNDO_NOT_CONFIRMED}
 
 
+class CardRank(IntEnum):
+    """The order of cards that have the same status."""
+
+    HAZARD = 1
+    """There is a second etcd cluster or an exposed credential."""
+    UNREACHABLE_HOST = 2
+    OTHER = 3
+
+
 @dataclass(slots=True)
 class Card:
     """One problem, or the summary of a run that passed.
@@ -109,6 +119,7 @@ class Card:
     selection: str = ""
     is_health: bool = False
     is_unabridged: bool = False
+    rank: CardRank = CardRank.OTHER
 
     @property
     def label(self) -> str:
@@ -193,6 +204,7 @@ def build_problem_cards(
         key=lambda card: (
             list(CardStatus).index(card.status),
             not card.is_urgent,
+            card.rank,
             not gates.is_about_cluster(card.records[0].gate),
         ),
     )
@@ -235,18 +247,30 @@ def _build_failure_cards(
 ) -> list[Card]:
     """Return a card for each cause among the FAIL and UNKNOWN records."""
     failing = [record for record in records if record.verdict in FAILING_VERDICTS]
+    # A fault that has kept gates from starting gets the same card as one that hid their results.
+    failing += [
+        replace(record, verdict=Verdict.UNKNOWN)
+        for record in records
+        if record.verdict is Verdict.BLOCKED and record.facts.get(CAUSES)
+    ]
     modes = {record.is_api_only for record in failing}
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
     pass_times = _find_last_pass_times(log) if failing else {}
     cards = []
     has_split = _shows_cause(failing, Cause.ETCD_SPLIT)
     problems = group_gate_failures(failing)
-    problems.sort(key=lambda problem: not _shows_cause(problem.statements, Cause.ETCD_SPLIT))
+    has_stop = any(
+        record.verdict is Verdict.FAIL and gates.find_gate(record.gate) for record in failing
+    )
     for problem in problems:
         first = problem.records[0]
         last_passed_at = pass_times.get((first.gate, first.node, first.roll_id), "")
         formatter = formatters[first.is_api_only]
         card = _build_failure_card(problem, log, formatter, last_passed_at)
+        card.rank = _rank_problem(problem)
+        if has_stop and card.rank is CardRank.UNREACHABLE_HOST:
+            # The first card gives the run its status, which must not become milder.
+            card.status = CardStatus.STOP
         card.rows["warnings"] = list_gate_warnings(problem.statements, warnings_from)
         # No server may be started or changed until someone has chosen the cluster to keep.
         if has_split and card.rows.get("fix") and not card.is_urgent:
@@ -254,6 +278,18 @@ def _build_failure_cards(
             card.rows["next"] = ["change nothing while there is more than one etcd cluster"]
         cards.append(card)
     return cards
+
+
+def _rank_problem(problem: GateProblem) -> CardRank:
+    """Return how early the problem's card has to be read."""
+    records = problem.statements
+    if _shows_cause(records, Cause.ETCD_SPLIT) or _shows_cause(records, Cause.EXPOSED_KEY):
+        return CardRank.HAZARD
+    code = str(list_finding_entries(records[0])[0].get("code"))
+    # A roll takes hosts down on purpose.
+    if code in {Cause.UNREACHABLE, FindingCode.SSH_UNREACHABLE} and not records[0].roll_id:
+        return CardRank.UNREACHABLE_HOST
+    return CardRank.OTHER
 
 
 def _shows_cause(records: Iterable[GateRecord], cause: Cause) -> bool:

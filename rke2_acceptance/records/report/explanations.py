@@ -219,9 +219,10 @@ def add_explanations(
                 nodes_by_line.setdefault(line, []).append(node)
         if list(by_node) in ([subject], objects[:1]):
             return list(nodes_by_line)
+        # A line that is true of all the objects needs none of their long names.
         return [
             line
-            if is_named and nodes[0] in objects
+            if (is_named and nodes[0] in objects) or nodes == objects == list(by_node)
             else f"{format_first_names(nodes, _MAX_NAMES)}: {line}"
             for line, nodes in nodes_by_line.items()
         ]

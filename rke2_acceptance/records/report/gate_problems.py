@@ -9,7 +9,7 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS
+from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS, get_explanations
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.report.findings import (
@@ -57,7 +57,7 @@ class _Part:
 def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
     """Return the problems in these FAIL or UNKNOWN records, with the measured causes first."""
     parts = _list_measured_causes(records)
-    # A gate's finding is known by its gate, by its gate and node, and by the cause that it states.
+    # A gate's finding is known by its gate, by its gate and node, and by the fault that it shows.
     names = {key: key for key in parts}
     for key, part in parts.items():
         names.setdefault(_qualify(part.source, part.cause), key)
@@ -65,8 +65,12 @@ def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
         for position, entry in enumerate(list_finding_entries(record)):
             if record.verdict is Verdict.FAIL and not entry.get("cause"):
                 nodes = str(entry.get("where", "")).split(", ")
-                for name in (record.gate, *(f"{record.gate} {node}" for node in nodes)):
+                shows = str(entry.get("shows", record.gate))
+                for name in (record.gate, shows, *(f"{record.gate} {node}" for node in nodes)):
                     names.setdefault(_qualify(record, name), f"{index}.{position}")
+    for key, part in parts.items():
+        links = tuple(names[name] for name in part.symptom_of if name in names)
+        parts[key] = replace(part, symptom_of=links)
     for index, record in enumerate(records):
         parts |= _split_record(record, index, names)
     findings = [
@@ -124,9 +128,22 @@ def _list_measured_causes(records: Sequence[GateRecord]) -> dict[str, _Part]:
             facts={EXPLANATIONS: rows},
         )
         links = tuple(_list_links(record, entry))
-        part = _Part(record, statement, str(entry.get("cause", "")), links, is_measured=True)
+        cause = _get_suspects(statement) or str(entry.get("cause", ""))
+        part = _Part(record, statement, cause, links, is_measured=True)
         parts.setdefault(_qualify(record, cause_id), part)
     return parts
+
+
+def _get_suspects(record: GateRecord) -> str:
+    """Return a key that is equal if the records' objects have the same known cause and repair.
+
+    It is empty unless each of the record's findings has such a cause.
+    """
+    rows = [row for row in get_explanations([record]) if row.chain and row.suspect and row.fix]
+    explained = {key for row in rows for key in row.findings}
+    if not explained.issuperset(map(_get_entry_id, list_finding_entries(record))):
+        return ""
+    return "\n".join(sorted({"\n".join((row.suspect, *row.fix)) for row in rows}))
 
 
 def _list_explanations(record: GateRecord) -> list[Any]:
@@ -169,7 +186,9 @@ def _split_record(record: GateRecord, index: int, names: Mapping[str, str]) -> d
         if len(groups) > 1:
             found = {**record.found, "findings": list(group.values())}
             rest = replace(rest, found=found)
-        parts |= dict.fromkeys(group, _Part(record, rest, _get_stated_cause(rest)))
+        parts |= dict.fromkeys(
+            group, _Part(record, rest, _get_suspects(rest) or _get_stated_cause(rest))
+        )
     return parts
 
 

@@ -28,7 +28,10 @@ from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.transport import routes
 from rke2_acceptance.cluster.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.cluster.transport.errors import (
+    AuthenticationError,
+    ClientCertificateRejectedError,
     EndpointError,
+    ForwardingRefusedError,
     ResponseTimeoutError,
     ResponseTooLargeError,
     TransportError,
@@ -426,7 +429,14 @@ class KubeTransport:
         if is_unreachable and not finding.cause:
             cause = f"the API at {address} is unreachable"
             finding = finding.copy_with(cause=cause, shows=Cause.ENDPOINT_DOWN)
-        return build_error_finding(finding, address)
+        is_refusal = isinstance(
+            error,
+            AuthenticationError
+            | ClientCertificateRejectedError
+            | ForwardingRefusedError
+            | UntrustedCertificateError,
+        )
+        return build_error_finding(Finding(finding, may_be_effect=not is_refusal), address)
 
     def _get_hints(self, endpoint: Endpoint) -> tuple[str, str]:
         """Return the hints for an API that fails, and for one that has another certificate."""

@@ -96,6 +96,7 @@ class Peer:
             cause=f"{self.name} is unreachable",
             code=FindingCode.SSH_UNREACHABLE,
             details=filter(None, details),
+            may_be_effect=True,
         )
 
     def build_connect_finding(self, reason: str, *details: str) -> Finding:

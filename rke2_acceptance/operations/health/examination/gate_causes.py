@@ -20,8 +20,12 @@ from rke2_acceptance.cluster.queries.kube.nodes import NodeList, Nodes
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSets
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.requests import HostCommand
-from rke2_acceptance.cluster.queries.results import Unknown, parse_stdout, require_success
-from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    parse_stdout,
+    require_success,
+)
+from rke2_acceptance.common.findings.causes import Cause, is_shown_by_gate
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.majority import count_quorum
@@ -32,10 +36,15 @@ from rke2_acceptance.components.nodes.listeners import LOOPBACK
 from rke2_acceptance.components.nodes.server_ports import ServerPort, describe_blocked_port
 from rke2_acceptance.components.pods import system_components as pods
 from rke2_acceptance.components.vip.vip import Vip, VipStatus
+from rke2_acceptance.operations.health.examination.host_faults import (
+    build_lost_founder_finding,
+    build_renamed_finding,
+    query_gateway_fault,
+)
 from rke2_acceptance.operations.health.examination.log_reader import format_log_command
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Container, Iterable, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.context import Context
@@ -77,10 +86,11 @@ class Causes:
     by_name: dict[str, Finding] = field(default_factory=dict)
     absent_nodes: set[str] = field(default_factory=set)
 
-    def add(self, finding: Finding, *names: str, symptom_of: Iterable[str] = ()) -> None:
+    def add(self, finding: Finding, *names: str, symptom_of: Sequence[str] = ()) -> None:
         """Add a fault under these names, as a symptom of the first listed cause that is present."""
         deeper = self.find(symptom_of)
-        finding = finding.copy_with(symptom_of=(deeper.id,) if deeper else ())
+        links = (deeper.id,) if deeper else tuple(filter(is_shown_by_gate, symptom_of))
+        finding = finding.copy_with(symptom_of=links)
         for name in (finding.id, *names):
             self.by_name.setdefault(name, finding)
 
@@ -107,24 +117,39 @@ class _HostState:
 
 
 def query_causes(
-    ctx: Context, nodes: Sequence[Node], *, has_api_access: bool, has_formed: bool
+    ctx: Context,
+    nodes: Sequence[Node],
+    *,
+    has_api_access: bool,
+    has_formed: bool,
+    not_due: Container[str] = (),
 ) -> Query[Causes]:
     """Return the faults of these nodes, which must include the servers, and of the cluster.
 
-    `has_formed` says whether all servers are known to have joined at some time.
+    `has_formed` says whether all servers are known to have joined at some time. `not_due` names
+    the nodes that a later phase sets up, so that it is no fault if they lack RKE2.
     """
     cluster = ctx.cluster
     node_list = ctx.query(Nodes).via_api if has_api_access else ctx.query(Nodes).via_kubectl
-    hosts, registered, endpoint, vip = yield (
+    hosts, registered, endpoint, vip, gateway_fault = yield (
         [_query_host(ctx, node) for node in nodes],
         or_unknown(node_list.subquery()),
         or_unknown(ctx.query(Api).readyz_through_vip.subquery()),
         or_unknown(ctx.query(Vip).status.subquery()) if cluster.has(Part.KEEPALIVED) else None,
+        or_unknown(query_gateway_fault(ctx, cluster.gateway)) if cluster.gateway else None,
     )
     if isinstance(registered, NodeList):
         silent = _list_silent_workers(cluster, registered, nodes)
         hosts = [*hosts, *(yield [_query_host(ctx, node) for node in silent])]
     causes = Causes()
+    if isinstance(gateway_fault, Finding):
+        causes.add(gateway_fault, Cause.GATEWAY_DOWN)
+    for host in hosts:
+        if isinstance(host.rke2, Unit) and host.rke2.load == "not-found":
+            causes.absent_nodes.add(host.node.name)
+    joined = registered.names if isinstance(registered, NodeList) else ()
+    waiting = {name for name in causes.absent_nodes if name in not_due and name not in joined}
+    hosts = [host for host in hosts if host.node.name not in waiting]
     has_peers = any(isinstance(host.rke2, Unit) and host.rke2.load != "not-found" for host in hosts)
     for host in hosts:
         _add_rke2_cause(causes, cluster, host, registered, has_peers=has_peers)
@@ -132,7 +157,7 @@ def query_causes(
         _add_api_cause(causes, cluster, host)
     _add_credentials_cause(causes, cluster, registered, endpoint)
     for host in hosts:
-        _add_registration_cause(causes, host, registered, has_formed=has_formed)
+        _add_registration_cause(causes, cluster, host, registered, has_formed=has_formed)
         _add_supervisor_cause(causes, cluster, host)
     yield [_add_keepalived_cause(causes, ctx, host) for host in hosts]
     if not (isinstance(endpoint, Readyz) and endpoint.ready):
@@ -192,6 +217,11 @@ def _describe_unit(unit: Unit) -> str:
     return sanitize(f"{unit.name} {state}", _MAX_TEXT_LENGTH)
 
 
+def _get_unit_cause(unit: Unit) -> str:
+    """Return the key under which the hosts whose units are in the same state share a card."""
+    return f"{unit.name} {unit.load} {unit.active} {bool(unit.restarts)}"
+
+
 def _add_rke2_cause(
     causes: Causes,
     cluster: Cluster,
@@ -216,26 +246,19 @@ def _add_rke2_cause(
             finding = reason.copy_with(code=Cause.UNREACHABLE)
             causes.add(finding, *names, Cause.KEEPALIVED_DOWN.on(name))
     elif host.rke2.load == "not-found":
-        causes.absent_nodes.add(name)
         if has_peers and host.node == cluster.first_control_plane:
-            finding = _build_lost_founder_finding(name)
+            finding = build_lost_founder_finding(name)
         else:
             finding = _build_absent_finding(cluster, host.node, was_applied=node_object is not None)
         causes.add(finding, *names, Cause.RKE2_ABSENT)
     elif state := _describe_unit(host.rke2):
         hint = format_unit_hint(name, host.rke2.name)
-        causes.add(Finding(state, where=name, code=Cause.RKE2_DOWN, hint=hint), *names)
-
-
-def _build_lost_founder_finding(name: str) -> Finding:
-    """Return the finding for a first server that lacks RKE2 although other nodes have it."""
-    return Finding(
-        "RKE2 is not installed on the first server, although other nodes have it",
-        where=name,
-        code=Cause.RKE2_ABSENT,
-        details=["if it is set up again without `server`, it founds a second cluster"],
-        hint=Diagnose("change nothing; find out whether this host was rebuilt or rolled back"),
-    )
+        causes.add(
+            Finding(
+                state, where=name, code=Cause.RKE2_DOWN, hint=hint, cause=_get_unit_cause(host.rke2)
+            ),
+            *names,
+        )
 
 
 def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) -> Finding:
@@ -253,7 +276,8 @@ def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) ->
             f"read its output first. {_NO_HAND_EDITS}",
             Effect.STARTS,
         )
-    return Finding(observed, where=node.name, code=Cause.RKE2_ABSENT, hint=hint)
+    cause = f"{Cause.RKE2_ABSENT} {'removed' if was_applied else node.role}"
+    return Finding(observed, where=node.name, code=Cause.RKE2_ABSENT, hint=hint, cause=cause)
 
 
 def _add_api_cause(causes: Causes, cluster: Cluster, host: _HostState) -> None:
@@ -323,11 +347,26 @@ def _add_credentials_cause(
 
 
 def _add_registration_cause(
-    causes: Causes, host: _HostState, registered: NodeList | Unknown, *, has_formed: bool
+    causes: Causes,
+    cluster: Cluster,
+    host: _HostState,
+    registered: NodeList | Unknown,
+    *,
+    has_formed: bool,
 ) -> None:
     """Add the fault of a node that has no Node object."""
     name = host.node.name
     if isinstance(registered, Unknown) or name in registered.names:
+        return
+    listed = {node.name for node in cluster.nodes}
+    aliases = [
+        sanitize(item.name, _MAX_TEXT_LENGTH)
+        for item in registered.nodes
+        if item.name not in listed and str(host.node.address) in item.addresses
+    ]
+    if aliases and not causes.find([Cause.API_DOWN.on(name)]):
+        finding = build_renamed_finding(host.node, aliases[0])
+        causes.add(finding, Cause.UNREGISTERED.on(name), Cause.UNREGISTERED.on(aliases[0]))
         return
     node_names = sanitize(", ".join(sorted(registered.names)), _MAX_TEXT_LENGTH) or "no node"
     unit = host.rke2.name if isinstance(host.rke2, Unit) else "'rke2-*'"
@@ -391,6 +430,7 @@ def _add_keepalived_cause(causes: Causes, ctx: Context, host: _HostState) -> Que
         details=details,
         diagnose=[format_unit_hint(name, unit.name)],
         fix=[Fix(step, Effect.STARTS)],
+        cause=_get_unit_cause(unit),
     )
     causes.add(finding, symptom_of=[Cause.RKE2_ABSENT.on(name)])
 
@@ -428,7 +468,9 @@ def _add_endpoint_cause(causes: Causes, cluster: Cluster, vip: VipStatus | Unkno
             hint=format_unit_hint(", ".join(servers), "keepalived"),
         )
         # One working server is enough to hold the VIP.
-        deeper = [cause.id for cause in blamed if cause] if all(blamed) else []
+        pairs = zip(servers, blamed, strict=True)
+        scripts = [Cause.CHECK_SCRIPT.on(name) for name, fault in pairs if not fault]
+        deeper = scripts or [cause.id for cause in blamed if cause]
         causes.add(finding, Cause.VIP_UNASSIGNED, Cause.ENDPOINT_DOWN, symptom_of=deeper)
         return
     blamed = [causes.find([Cause.API_DOWN.on(name)]) for name in holders or servers]
@@ -514,7 +556,8 @@ def _add_agent_cause(causes: Causes, node: Node, agents: PodList) -> None:
         findings = pods.check_one_ready_pod_on_each(
             own_pods, agent.name, [node], Diagnose(agent.hint)
         )
-        causes.add(Finding(findings[0], code=Cause.CILIUM_AGENT), *names)
+        finding = Finding(findings[0], code=Cause.CILIUM_AGENT)
+        causes.add(finding, *names, symptom_of=finding.symptom_of)
 
 
 def _add_component_causes(
@@ -522,7 +565,7 @@ def _add_component_causes(
 ) -> None:
     """Add a fault for each pod of a Deployment that is not Ready, or for its lack of pods."""
     for finding in map(Finding, pods.check_component_running(pod_list, component, min_pods=1)):
-        deeper = [Cause.RKE2_DOWN.on(finding.where)]
+        deeper = [Cause.RKE2_DOWN.on(finding.where), *finding.symptom_of]
         # The operator uses the host's network, so it needs no agent.
         if cause is not Cause.CILIUM_OPERATOR:
             deeper.append(Cause.CILIUM_AGENT.on(finding.where))

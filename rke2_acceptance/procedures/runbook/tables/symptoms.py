@@ -1,8 +1,9 @@
 """What can explain the failure of each gate, so that one fault gets one card.
 
-An entry is a measured cause or another gate's failure. With `{node}`, it explains only the findings
-about the same node. List a cause only if the gate cannot pass while that cause is present, because
-the gate's findings then lose their own card.
+An entry is a measured cause, another gate's failure, or a fault that another gate shows. It
+explains only the findings that are marked with `may_be_effect` and, with `{node}`, only those about
+the same node. List a cause only if the gate cannot pass while that cause is present, because those
+findings then lose their own card.
 """
 
 from typing import Final
@@ -17,8 +18,13 @@ _READINESS: Final = (Cause.RKE2_DOWN.on(), *_AGENT)
 _STATIC_POD: Final = (Cause.RKE2_DOWN.on(), Cause.UNREGISTERED.on(), "D2.nodes {node}")
 _POD: Final = (*_STATIC_POD, Cause.CILIUM_AGENT.on(), Cause.CILIUM_ABSENT)
 _HUBBLE: Final = (Cause.HUBBLE_RELAY, *_AGENT)
-_CEPH_ROUTE: Final = ("F1.gw", "F1.c", "F1.f {node}")
+_CEPH_ROUTE: Final = (Cause.GATEWAY_DOWN, "F1.gw", "F1.c", "F1.f {node}")
 _CEPH_PATH: Final = (*_CEPH_ROUTE, "F1.ping {node}")
+_ARGOCD_SERVER: Final = (Cause.POD_DOWN.on("argocd-server"), "G.1 argocd-server")
+_ARGOCD_CONTROLLER: Final = (
+    Cause.POD_DOWN.on("argocd-application-controller"),
+    "G.1 argocd-application-controller",
+)
 
 _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "B.1": (Cause.ENDPOINT_DOWN,),
@@ -38,7 +44,7 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "E.2": (*_AGENT, Cause.CILIUM_ABSENT),
     "E.3": (*_AGENT, Cause.CILIUM_ABSENT),
     "E.4": (Cause.CILIUM_OPERATOR.on(), Cause.CILIUM_ABSENT),
-    "E.5": (Cause.UNREACHABLE.on(), *_REGISTRATION),
+    "E.5": _REGISTRATION,
     "E.6": (Cause.CILIUM_AGENT.on(), Cause.CILIUM_ABSENT),
     "E.7": (Cause.CILIUM_ABSENT,),
     "D.1": (Cause.RKE2_DOWN.on(), *_REGISTRATION),
@@ -57,10 +63,15 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "D2.agents": _POD,
     "D2.kube-proxy": _STATIC_POD,
     "D2.ciliumnodes": (*_AGENT, Cause.CILIUM_ABSENT),
-    "D2.dns": (Cause.COREDNS,),
+    "D2.dns": (Cause.COREDNS, Cause.TUNNEL_BLOCKED),
     "D2.dns-utils": (Cause.COREDNS, "D2.dns"),
     "D2.status": (Cause.CILIUM_ABSENT,),
-    "D2.connectivity": (Cause.CILIUM_AGENT, Cause.HUBBLE_RELAY, Cause.COREDNS),
+    "D2.connectivity": (
+        Cause.GATEWAY_DOWN,
+        Cause.CILIUM_AGENT,
+        Cause.COREDNS,
+        Cause.TUNNEL_BLOCKED,
+    ),
     "D2.hubble": _HUBBLE,
     "D2.flows": _HUBBLE,
     "F1.e": _CEPH_PATH,
@@ -68,25 +79,33 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "F1.trace": _CEPH_PATH,
     "F1.3300": _CEPH_PATH,
     "F1.6789": _CEPH_PATH,
+    "F2.pre": (Cause.GATEWAY_DOWN,),
     "F2.pods": _STATIC_POD[:2],
+    "F2.bound": (Cause.GATEWAY_DOWN,),
+    "G.1": _READINESS,
+    "G.5": (Cause.GATEWAY_DOWN,),
     "G.7": ("G.6",),
     "G.8": ("G.6", "G.7"),
 }
 _CAUSES_IF_INCONCLUSIVE: Final[dict[str, tuple[str, ...]]] = {
     "E.5": (Cause.CILIUM_AGENT.on(), "E.3 {node}"),
-    "D2.netpol": (Cause.HUBBLE_RELAY, Cause.CILIUM_AGENT, "D2.status"),
-    "F1.d": ("F1.gw", "F1.ping"),
-    "G.2": ("G.1",),
-    "G.5": ("G.1",),
+    "D2.netpol": (Cause.CILIUM_AGENT, Cause.TUNNEL_BLOCKED),
+    "F1.d": (Cause.GATEWAY_DOWN, "F1.gw", "F1.ping"),
+    "G.2": _ARGOCD_SERVER,
+    "G.5": _ARGOCD_SERVER,
+    "G.6": _ARGOCD_CONTROLLER,
 }
 _FAILED_QUERY: Final = (Cause.QUERY_FAILS.on(), Cause.UNREGISTERED.on(), Cause.ENDPOINT_DOWN)
-_GATES_WITHOUT_API: Final = ("F0.", "F1.", "E.0")
+_GATES_WITHOUT_API: Final = ("0.", "F0.", "F1.", "E.0")
 
 
 def list_possible_causes(gate: Gate) -> tuple[str, ...]:
     """Return the names of the causes and the gates that can explain the gate's findings."""
-    uses_api = gate.about_cluster and not gate.id.startswith(_GATES_WITHOUT_API)
+    uses_api = not gate.id.startswith(_GATES_WITHOUT_API)
     if_inconclusive = _CAUSES_IF_INCONCLUSIVE.get(gate.id, ())
     if uses_api and not gate.drill:
         if_inconclusive += _FAILED_QUERY
-    return (*_CAUSES.get(gate.id, ()), *(IF_INCONCLUSIVE + name for name in if_inconclusive))
+    causes = _CAUSES.get(gate.id, ())
+    if not gate.drill:
+        causes = (Cause.UNREACHABLE.on(), *causes)
+    return (*causes, *(IF_INCONCLUSIVE + name for name in if_inconclusive))

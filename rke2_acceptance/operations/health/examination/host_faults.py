@@ -1,0 +1,71 @@
+"""Findings for a gateway that is down, and for hosts that were rebuilt or renamed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, split_into_findings
+from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse
+from rke2_acceptance.cluster.queries.results import (
+    require_executed,
+)
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
+
+if TYPE_CHECKING:
+    from rke2_acceptance.cluster.inventory.cluster import Gateway, Node
+    from rke2_acceptance.cluster.queries.context import Context
+    from rke2_acceptance.cluster.queries.query import Query
+
+
+def query_gateway_fault(ctx: Context, gateway: Gateway) -> Query[Finding | None]:
+    """Return the fault of a gateway that answers neither a ping nor SSH.
+
+    A firewall may drop either of them, and most phases need no login on the gateway.
+    """
+    command = f"ping -c 1 -W 2 {gateway.address}"
+    ping = yield HostCommand(ctx.cluster.admin_host, command, ctx.limits.ping)
+    if require_executed(ping).rc == 0:
+        return None
+    result = yield HostCommand(gateway.name, "true", ctx.limits.command)
+    if not isinstance(result, NoResponse):
+        return None
+    reason = split_into_findings(result.reason)[0]
+    is_up = reason.shows == FindingCode.CONNECTION_REFUSED
+    if reason.code != FindingCode.SSH_UNREACHABLE or reason.where != gateway.name or is_up:
+        return None
+    detail = "it answers no ping either; the nodes reach registries, Git and Ceph through it"
+    return reason.copy_with(code=Cause.UNREACHABLE, details=(*reason.details, detail))
+
+
+def build_lost_founder_finding(name: str) -> Finding:
+    """Return the finding for a first server that lacks RKE2 although other nodes have it."""
+    return Finding(
+        "RKE2 is not installed on the first server, although other nodes have it",
+        where=name,
+        code=Cause.RKE2_ABSENT,
+        details=["if it is set up again without `server`, it founds a second cluster"],
+        hint=Diagnose("change nothing; find out whether this host was rebuilt or rolled back"),
+    )
+
+
+def build_renamed_finding(node: Node, alias: str) -> Finding:
+    """Return the finding for a node whose address belongs to a Node of another name."""
+    fix = []
+    # A server's name is also that of its etcd member, so it cannot simply be changed.
+    if node.role is Role.WORKER:
+        step = (
+            "Correct that worker's host name or `node-name`, and let it join again. Delete the "
+            "Node with the wrong name only once the right one is Ready."
+        )
+        fix.append(Fix(step, Effect.STOPS_NODE))
+    return Finding(
+        f"{node.name} is registered under the name `{alias}`",
+        where=node.name,
+        code=Cause.RENAMED,
+        details=[f"that Node has its address {node.address}"],
+        diagnose=[f"on {node.name}: hostname; sudo grep -rl node-name /etc/rancher/rke2"],
+        fix=fix,
+    )

@@ -63,6 +63,8 @@ def _check_command(command, reports, screen):
 def _check_reruns(screen, records):
     """Assert that each card's `re-run` selects a failed gate, and follows all other advice."""
     failed = {record.gate for record in records if record.verdict in FAILING_VERDICTS}
+    # A fault that blocks gates has a card too.
+    failed |= {record.gate for record in records if record.facts.get("causes")}
     for card in re.split(r"(?m)^(?=\S)", screen):
         rerun = re.search(r"(?m)^  re-run +(pytest .*)", card)
         if rerun and card.startswith(("STOP", "FAIL", "UNKNOWN")):

@@ -58,7 +58,7 @@ def query_fixed_settings(observer: Observer) -> Query[FixedSettings]:
     cluster = observer.cluster
     resources = ("nodes", "service kubernetes -n default", "daemonsets -n kube-system")
     results = yield [build_kubectl_get(cluster, resource) for resource in resources]
-    mismatches = observer.or_placeholder(lambda: _compare(cluster, *results), {})
+    mismatches: dict[str, str] = observer.or_placeholder(lambda: _compare(cluster, *results), {})
     if not observer.or_placeholder(lambda: any(mismatches.values()), placeholder=True):
         return FixedSettings(mismatches)
     # A workload's environment can contain credentials.

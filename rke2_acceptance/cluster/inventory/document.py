@@ -53,6 +53,7 @@ _ANCHOR_MESSAGE = (
     "an anchor or alias (`&` or `*`), expected the value written out; "
     "put a pattern that starts with `*` in quotes"
 )
+_COMMENT_OR_QUOTED = re.compile(r"""#.*|"[^"]*"|'[^']*'""")
 _TYPOGRAPHIC_QUOTES = tuple("\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb")
 _TYPOGRAPHIC_DASHES = tuple("\u2010\u2011\u2012\u2013\u2014\u2212")
 # The mark of UTF-32 comes first, because it begins with that of UTF-16.
@@ -340,7 +341,7 @@ def parse_document(
         line, message = 1, f"contains only comments, expected {expected}"
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
-        message = f"found the character U+{error.character:04X}, expected printable text"
+        message = describe_stray_character(error)
     except yaml.MarkedYAMLError as error:
         line, message = describe_syntax_error(error, text)
     except (ValueError, OverflowError):
@@ -368,16 +369,27 @@ def decode_text(data: bytes, file: str) -> str:
     return re.sub(r"\r\n?", "\n", text.removeprefix("\ufeff"))
 
 
-def _describe_odd_character(text: str) -> str:
+def _describe_odd_character(text: str, where: str = "") -> str:
     """Describe the first character that only looks like ASCII, or return an empty string."""
     for char in text:
+        code = f"U+{ord(char):04X}"
         if char in _TYPOGRAPHIC_QUOTES:
-            return f"; found a typographic quote (U+{ord(char):04X}): type a straight one"
+            return f"; found a typographic quote ({code}){where}: type a straight one"
         if char in _TYPOGRAPHIC_DASHES:
-            return f"; found a typographic dash (U+{ord(char):04X}): type an ordinary hyphen"
+            return f"; found a typographic dash ({code}){where}: type an ordinary hyphen"
         if char != " " and unicodedata.category(char) in {"Zs", "Cf"}:
             name = unicodedata.name(char, "invisible character").lower()
-            return f"; found a {name} (U+{ord(char):04X}): delete it, or type an ordinary space"
+            return f"; found a {name} ({code}){where}: delete it, or type an ordinary space"
+    return ""
+
+
+def locate_odd_character(text: str) -> str:
+    """Describe the first odd character outside comments and quotes, or return an empty string."""
+    for number, line in enumerate(text.split("\n"), start=1):
+        if line.isascii():
+            continue
+        if odd := _describe_odd_character(_COMMENT_OR_QUOTED.sub("", line), f" in line {number}"):
+            return odd
     return ""
 
 
@@ -392,13 +404,23 @@ def describe_syntax_error(error: yaml.MarkedYAMLError, text: str) -> tuple[int |
     return mark.line + 1, _describe_problem(error) + odd
 
 
-def _describe_problem(error: yaml.MarkedYAMLError) -> str:
-    """Explain a YAML syntax error in words that help to correct the file."""
-    problem = error.problem or "not YAML"
+def describe_stray_character(error: Exception) -> str:
+    """Name the character that caused the error, or return an empty string. It quotes no text."""
+    if isinstance(error, yaml.reader.ReaderError):
+        return f"found the character U+{error.character:04X}, expected printable text"
+    problem = getattr(error, "problem", None) or ""
     if "'\\t'" in problem:
         return "found a tab, expected spaces (YAML does not indent with tabs)"
     if "'`'" in problem:
         return "found a backtick, expected YAML without the Markdown fence (```) around it"
+    return ""
+
+
+def _describe_problem(error: yaml.MarkedYAMLError) -> str:
+    """Explain a YAML syntax error in words that help to correct the file."""
+    if description := describe_stray_character(error):
+        return description
+    problem = error.problem or "not YAML"
     if error.context in {"while scanning an alias", "while scanning an anchor"}:
         return f"found {_ANCHOR_MESSAGE}"
     if problem.startswith("but found another document"):
@@ -406,12 +428,8 @@ def _describe_problem(error: yaml.MarkedYAMLError) -> str:
     return ": ".join(filter(None, ("is not valid YAML", error.context, problem)))
 
 
-class _RestrictedLoader(yaml.SafeLoader):
-    """A loader that rejects aliases, tags and deep nesting, which could inflate a small file."""
-
-    def __init__(self, text: str, file: str) -> None:
-        super().__init__(text)
-        self.file, self.depth = file, 0
+class TabTolerantLoader(yaml.SafeLoader):
+    """A safe loader that accepts tabs wherever YAML does."""
 
     def peek(self, index: int = 0) -> str:
         """Return the next character. A tab counts as a space, unless it is part of an indent.
@@ -425,6 +443,14 @@ class _RestrictedLoader(yaml.SafeLoader):
         before = self.buffer[max(0, position - MAX_INDENT) : position].rpartition("\n")[2]
         after = self.buffer[position : position + MAX_INDENT].lstrip(" \t")
         return " " if before.strip(" \t-") or after[:1] in "#\n\0" else char
+
+
+class _RestrictedLoader(TabTolerantLoader):
+    """A loader that rejects aliases, tags and deep nesting, which could inflate a small file."""
+
+    def __init__(self, text: str, file: str) -> None:
+        super().__init__(text)
+        self.file, self.depth = file, 0
 
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         """Compose a YAML node, rejecting anchors, aliases, tags and excessive nesting."""

@@ -6,6 +6,7 @@ Ansible.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -175,7 +176,7 @@ class _InventoryBuilder:
             name=name,
             groups=tuple(sorted(groups)),
             address=_get_last_defined(merged, _ADDRESS_VARIABLES),
-            port=_get_last_defined(merged, _PORT_VARIABLES),
+            port=_normalize_integer(_get_last_defined(merged, _PORT_VARIABLES)),
             connection=_as_text(merged.get("ansible_connection")),
             become=_parse_boolean(merged.get("ansible_become")),
             ssh=" ".join(
@@ -201,7 +202,8 @@ class _InventoryBuilder:
 
     def _get_precedence_key(self, group: str) -> tuple[bool, int, int, str]:
         """Return a sort key for Ansible's group order: `all`, then depth, priority and name."""
-        priority = _as_text(self.group_variables.get(group, {}).get("ansible_group_priority"))
+        variables = self.group_variables.get(group, {})
+        priority = _normalize_integer(_as_text(variables.get("ansible_group_priority")))
         is_integer = priority.removeprefix("-").isdecimal() and priority.isascii()
         return (
             group != _ALL_GROUP,
@@ -232,8 +234,17 @@ def _get_last_defined(variables: Variables, names: Iterable[str]) -> str:
 
 
 def _as_text(value: Any) -> str:
-    """Return an integer or string as a string, and anything else as an empty string."""
-    return str(value) if type(value) in {int, str} else ""
+    """Return a value as text, so that one of the wrong type is not taken for an unset one."""
+    if isinstance(value, list):
+        return "[…]" if value else "[]"
+    # A dictionary is an encrypted value, which is reported as a template.
+    return "" if value is None or isinstance(value, dict) else str(value)
+
+
+def _normalize_integer(text: str) -> str:
+    """Return a whole number as Ansible reads it, such as 22 for 22.0. Keep any other text."""
+    match = re.fullmatch(r"\+?0*(\d{1,9})(\.0*)?", text.strip())
+    return match[1] if match else text
 
 
 def _is_templated(value: Any) -> bool:
@@ -243,7 +254,7 @@ def _is_templated(value: Any) -> bool:
 
 def _parse_boolean(value: Any) -> bool | None:
     """Parse any of Ansible's spellings of a boolean. Return None for other values."""
-    text = str(value).lower() if isinstance(value, bool | int | str) else ""
+    text = _normalize_integer(str(value)) if isinstance(value, float) else _as_text(value).lower()
     return True if text in _TRUE_VALUES else False if text in _FALSE_VALUES else None
 
 

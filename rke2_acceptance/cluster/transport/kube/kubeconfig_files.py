@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 import os
 from contextlib import contextmanager, suppress
@@ -13,12 +12,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
-from rke2_acceptance.cluster.inventory.document import load_yaml
+from rke2_acceptance.cluster.inventory.document import TabTolerantLoader, load_yaml
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.cluster.transport.kube.kubeconfig_fields import (
     KubeconfigError,
     MalformedKubeconfigError,
+    decode_kubeconfig,
+    describe_odd_character,
     list_named_entries,
     parse_document,
 )
@@ -129,11 +130,26 @@ class MergedKubeconfig:
     files: list[Path]
     current_context: str = ""
     sections: dict[tuple[str, str], Section] = field(default_factory=dict)
+    odd_characters: dict[Path, str] = field(default_factory=dict)
 
     @property
     def where(self) -> str:
         """Return the files' paths for a message."""
         return ", ".join(format_path(file) for file in self.files)
+
+    @contextmanager
+    def explain_errors(self, file: Path | None = None) -> Iterator[None]:
+        """Convert a `KubeconfigError` in this file, or in any file, into a `TransportError`."""
+        try:
+            yield
+        except KubeconfigError as error:
+            where = format_path(file) if file else self.where
+            verb = "is not valid: " if isinstance(error, MalformedKubeconfigError) else ""
+            # A no-break space often leaves valid YAML, in which a field only seems to be right.
+            clauses = (self.odd_characters.get(path) for path in ([file] if file else self.files))
+            odd = next(filter(None, clauses), "")
+            observed = f"the kubeconfig {where} {verb}{error.problem}{odd}"
+            raise TransportError(observed, hint=Fix(error.fix) or _CORRECT_FILE_HINT) from None
 
     def list_names(self, kind: str) -> list[str]:
         """Return the names of the clusters, the users or the contexts."""
@@ -149,22 +165,10 @@ def load_kubeconfig_files(path: str | None) -> MergedKubeconfig:
         except UnreadableFileError as error:
             observed = f"the kubeconfig {format_path(file)} {error}"
             raise TransportError(observed, hint=_NAME_A_FILE_HINT) from None
-        with explain_errors(format_path(file)):
+        merged.odd_characters[file] = describe_odd_character(content)
+        with merged.explain_errors(file):
             _merge_file(merged, file, parse_document(content, load_json_or_yaml) or {})
     return merged
-
-
-@contextmanager
-def explain_errors(where: str) -> Iterator[None]:
-    """Convert a `KubeconfigError` into a `TransportError` that names the file and has a hint."""
-    try:
-        yield
-    except MalformedKubeconfigError as error:
-        observed = f"the kubeconfig {where} is not valid: {error.problem}"
-        raise TransportError(observed, hint=Fix(error.fix) or _CORRECT_FILE_HINT) from None
-    except KubeconfigError as error:
-        observed = f"the kubeconfig {where} {error.problem}"
-        raise TransportError(observed, hint=Fix(error.fix) or _CORRECT_FILE_HINT) from None
 
 
 def format_path(path: Path) -> str:
@@ -203,18 +207,17 @@ def _read_file_or_pipe(file: Path) -> bytes:
 
 
 def load_json_or_yaml(content: bytes) -> object:
-    """Parse the first document in the file, which may be in UTF-16, as PowerShell writes it."""
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
+    """Parse the first document in the file."""
+    text = decode_kubeconfig(content)
     if text.lstrip().startswith("{"):
         # PyYAML rejects JSON that is indented with tabs.
         with suppress(ValueError):
             return json.loads(text)
     try:
         return load_yaml(text.encode())
-    except yaml.composer.ComposerError:
-        # kubectl reads only the first of several documents.
-        return next(yaml.safe_load_all(text))
+    except (yaml.composer.ComposerError, yaml.scanner.ScannerError):
+        # kubectl reads only the first of several documents, and accepts tabs between words.
+        return next(yaml.load_all(text, TabTolerantLoader), None)
 
 
 def _merge_file(merged: MergedKubeconfig, file: Path, document: dict[str, Any]) -> None:

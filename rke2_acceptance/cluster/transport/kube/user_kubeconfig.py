@@ -25,8 +25,6 @@ from rke2_acceptance.cluster.transport.kube.kubeconfig_fields import (
     require_private_key,
 )
 from rke2_acceptance.cluster.transport.kube.kubeconfig_files import (
-    explain_errors,
-    format_path,
     load_kubeconfig_files,
 )
 from rke2_acceptance.cluster.transport.kube.tls_context import create_tls_context
@@ -155,7 +153,7 @@ def load_user_kubeconfig(
     """
     merged = load_kubeconfig_files(path)
     context_name = context or merged.current_context
-    with explain_errors(merged.where):
+    with merged.explain_errors():
         selected = _find_context(merged, context_name)
         cluster = _find_section(merged, selected, "cluster")
         user = _find_section(merged, selected, "user")
@@ -163,10 +161,10 @@ def load_user_kubeconfig(
     if path:
         words.insert(1, f"--kubeconfig={merged.files[0]}")
     kubectl = to_printable_line(shlex.join(words), 1000)
-    with explain_errors(format_path(cluster.file)):
+    with merged.explain_errors(cluster.file):
         settings = _read_cluster(cluster, register_secret)
         cluster_info = _build_cluster_info(cluster, settings)
-    with explain_errors(format_path(user.file)):
+    with merged.explain_errors(user.file):
         impersonation = _read_impersonation(user)
         initial, source = _read_user(user, settings, cluster_info, register_secret)
     credentials = UserCredentials(

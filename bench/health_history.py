@@ -87,7 +87,10 @@ def main() -> int:
         }
         _open_upgrade(lab)
         server = lab.cluster.control_planes[0].name
-        step_costs["`upgrade next`"] = compare("upgrade", "next", server, inventory)
+        # The first run reserves the server, and the measured ones repeat the step.
+        next_step = ["upgrade", "next", server, "--resume", inventory]
+        run_suite([*next_step, f"--reports={lab.folder / 'before'}"])
+        step_costs["`upgrade next`"] = compare(*next_step)
     rows = []
     missed_goals = []
     if size >= _MAX_BYTES:

@@ -14,6 +14,8 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.common.findings.repairs import Edit, Effect
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.declarations import Declarations, GateDeclaration
 from rke2_acceptance.records.applylog import anchors, chain, holder, ledger, progress
@@ -123,6 +125,14 @@ def test_a_verdict_survives_a_restore_only_if_its_gate_was_and_is_a_drill(
     opened.append(LineKind.RUN_START, declared=msgspec.to_builtins(declare(is_drill)))
     assert ("E.20" in opened.read().current.records) == (was_drill and is_drill)
     assert gates.get_gate("E.20").drill == is_drill
+
+
+def test_a_checkpoint_can_hold_every_part_of_a_finding(folder):
+    repair = Fix("correct it", Effect.HARMLESS, edits=Edit.SETTING)
+    finding = Finding("it is wrong").copy_with(diagnose=("read it",), fix=(repair,))
+    write_log(folder, build_verdicts())
+    checkpoint.save_checkpoint(folder, chain.ChainVerifier(), finding)
+    assert checkpoint.load_checkpoint(folder)[1] == finding
 
 
 def test_any_changed_byte_before_the_checkpoint_is_refused(folder):

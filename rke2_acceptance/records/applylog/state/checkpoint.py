@@ -37,18 +37,20 @@ _SOURCE_PATTERNS: Final = (
     "common/messages/text.py",
 )
 _DATA_MODULES: Final = tuple(
-    f"{PACKAGE_DIR.name}.records.applylog.{name}"
-    for name in ("state.", "health.", "chain", "record")
+    f"{PACKAGE_DIR.name}.{name}"
+    for name in (
+        "records.applylog.state.",
+        "records.applylog.health.",
+        "records.applylog.chain",
+        "records.applylog.record",
+        "cluster.queries.findings",
+        "common.findings.repairs",
+        "common.findings.verdicts",
+    )
 )
 _DATA_CLASSES: Final = {
     ("collections", "deque"),
     *(("datetime", name) for name in ("datetime", "timedelta", "timezone")),
-    (f"{PACKAGE_DIR.name}.common.findings.verdicts", "Verdict"),
-    *((f"{PACKAGE_DIR.name}.common.findings.repairs", name) for name in ("Effect", "Precondition")),
-    *(
-        (f"{PACKAGE_DIR.name}.cluster.queries.findings", name)
-        for name in ("Finding", "Level", "Urgency", "Diagnose", "Fix")
-    ),
     *((f"{PACKAGE_DIR.name}.procedures.rolls.events", name) for name in ("EventType", "RollEvent")),
 }
 

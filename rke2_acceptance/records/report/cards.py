@@ -259,24 +259,23 @@ def _build_failure_cards(
     cards = []
     has_split = _shows_cause(failing, Cause.ETCD_SPLIT)
     problems = group_gate_failures(failing)
-    has_stop = any(
-        record.verdict is Verdict.FAIL and gates.find_gate(record.gate) for record in failing
-    )
     for problem in problems:
         first = problem.records[0]
         last_passed_at = pass_times.get((first.gate, first.node, first.roll_id), "")
         formatter = formatters[first.is_api_only]
         card = _build_failure_card(problem, log, formatter, last_passed_at)
         card.rank = _rank_problem(problem)
-        if has_stop and card.rank is CardRank.UNREACHABLE_HOST:
-            # The first card gives the run its status, which must not become milder.
-            card.status = CardStatus.STOP
         card.rows["warnings"] = list_gate_warnings(problem.statements, warnings_from)
         # No server may be started or changed until someone has chosen the cluster to keep.
         if has_split and card.rows.get("fix") and not card.is_urgent:
             del card.rows["fix"]
             card.rows["next"] = ["change nothing while there is more than one etcd cluster"]
         cards.append(card)
+    if any(card.status is CardStatus.STOP and card.rank is CardRank.OTHER for card in cards):
+        # An unreachable host goes before such a card, and must not make the run's status milder.
+        for card in cards:
+            if card.rank is CardRank.UNREACHABLE_HOST:
+                card.status = CardStatus.STOP
     return cards
 
 

@@ -210,3 +210,12 @@ def test_a_gate_does_not_blame_a_missing_phase_that_it_does_not_wait_for(tmp_pat
     passed.write(ledger, [get_gate("F2.enc-i")], verdict=Verdict.UNKNOWN)
     run = replay(tmp_path, None, "", "--gate=F2.enc-ii")
     assert "waits for F2.enc-i (UNKNOWN)" in run.verdicts["F2.enc-ii"][1]
+
+
+def test_an_unreachable_host_stays_unknown_if_it_overtakes_no_stop():
+    records = []
+    for host, verdict in ((SERVER, "FAIL"), (WORKER, "UNKNOWN")):
+        finding = Finding("no route", where=host, code=FindingCode.SSH_UNREACHABLE)
+        records.append(create_record("C.1", serialize_findings(finding), verdict))
+    cards = build_problem_cards(records, LogState())
+    assert [card.status for card in cards] == [CardStatus.STOP, CardStatus.UNKNOWN]

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
@@ -17,7 +16,6 @@ from rke2_acceptance.records.report.findings import (
     format_finding_headline,
     get_record_findings,
 )
-from rke2_acceptance.records.report.problems import group_by_cause
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -73,14 +71,14 @@ def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
         parts[key] = replace(part, symptom_of=links)
     for index, record in enumerate(records):
         parts |= _split_record(record, index, names)
-    findings = [
-        Finding("", code=key, cause=part.cause, symptom_of=(f"{name} " for name in part.symptom_of))
-        for key, part in parts.items()
-    ]
+    roots = {key: _find_root(key, parts) for key in parts}
+    groups: dict[str, list[str]] = {}
+    for key, root in roots.items():
+        groups.setdefault(parts[root].cause or root, []).append(key)
     problems = []
-    for group in group_by_cause(findings):
-        stating = [parts[finding.code] for finding in group.findings]
-        explained = [parts[finding.code] for finding in group.symptoms]
+    for keys in groups.values():
+        stating = [parts[key] for key in keys if roots[key] == key]
+        explained = [parts[key] for key in keys if roots[key] != key]
         sources = {id(part.source) for part in (*stating, *explained)}
         problems.append(
             GateProblem(
@@ -91,6 +89,15 @@ def group_gate_failures(records: Sequence[GateRecord]) -> list[GateProblem]:
             )
         )
     return problems
+
+
+def _find_root(key: str, parts: Mapping[str, _Part]) -> str:
+    """Follow `symptom_of` to the part that explains this one. A cycle ends at its smallest key."""
+    path: list[str] = []
+    while key not in path:
+        path.append(key)
+        key = next((name for name in parts[key].symptom_of if name != key and name in parts), key)
+    return min(path[path.index(key) :])
 
 
 def _qualify(record: GateRecord, name: str) -> str:

@@ -68,6 +68,7 @@ REVIEWED = {
     "leftovers/unfinished_drills.py:_describe_failed_timers",
     "leftovers/unfinished_drills.py:_suggest_next_steps",
     "rolls/command.py:print_status",
+    "session/outcomes.py:_summarize",
     "ssh/bastion.py:describe_unknown_host_keys",
 }
 

@@ -362,7 +362,10 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
         )
         yield from (
             PermanentFinding(
-                f"{subject} used {excerpt(observed)}", expected=f"expected {expected}", hint=hint
+                f"{subject} used {excerpt(observed)}",
+                expected=f"expected {expected}",
+                hint=hint,
+                may_be_effect=source != application.spec.source,
             )
             for observed, expected in ((source.repo, repository), (source.path, path))
             if observed and observed != expected

@@ -97,7 +97,10 @@ def check_rollout_complete(rollout: Rollout, cluster: Cluster) -> Findings:
             ]
             findings.append(
                 build_finding(
-                    f"DaemonSet {excerpt(str(daemonset))} is not rolled out", details=details
+                    f"DaemonSet {excerpt(str(daemonset))} is not rolled out",
+                    details=details,
+                    may_be_effect=True,
+                    symptom_of=["D2.nodes"],
                 )
             )
     for version, pod in rollout.versions.items():

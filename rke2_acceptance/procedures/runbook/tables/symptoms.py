@@ -54,7 +54,7 @@ _CAUSES: Final[dict[str, tuple[str, ...]]] = {
     "D.5": _READINESS,
     "D.6": (*_READINESS, "D.5 {node}"),
     "D2.nodes": _READINESS,
-    "D2.labels": _REGISTRATION,
+    "D2.labels": (*_REGISTRATION, "D2.nodes {node}"),
     "D2.coredns": (Cause.COREDNS.on(), *_POD),
     "D2.autoscaler": _POD,
     "D2.metrics": _POD,

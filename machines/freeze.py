@@ -49,7 +49,6 @@ _START_ADVICE: Final = re.compile(r"systemctl (?:\S+ )?(?:re)?start|seal\.sh (?:
 # The timers must still be waiting at the end, so that only the cleanup can have removed them.
 _UNDO_TIMER_SECONDS: Final = 1800
 _NEXT_PREFIX: Final = "next: rke2-acceptance "
-_MAX_DUE_STEPS: Final = 4
 _WAIT_SECONDS: Final = 180.0
 
 
@@ -222,16 +221,19 @@ def _require_no_agent_joined() -> None:
 
 def _repeat_drill(team: _Team) -> None:
     """Run the gates that `status` lists, until F6 has passed and has left nothing behind."""
-    for number in range(_MAX_DUE_STEPS):
+    completed: list[str] = []
+    while True:
         output = team.run_as_lead("status")
         require_texts(output, [_NEXT_PREFIX])
         arguments = output.partition(_NEXT_PREFIX)[2].splitlines()[0].replace("NAME", "Lead")
-        result = team.run_gates(f"due-{number}", *shlex.split(arguments))
+        if arguments in completed:
+            raise UnexpectedResultError(f"`status` repeats a step that has passed\n{output}")
+        completed.append(arguments)
+        result = team.run_gates(f"due-{len(completed)}", *shlex.split(arguments))
         result.require_verdicts("PASS", "ATTESTED")
         if {"F6-3", "F6-2R"} <= result.verdicts.keys():
             _require_no_leftovers()
             return
-    raise UnexpectedResultError(f"`status` does not lead to F6\n{team.lead.output}")
 
 
 _STEPS: Final = {

@@ -134,10 +134,13 @@ def test_a_second_restore_joins_no_agent_and_the_drill_then_passes(lab_runners):
     clear_latch_and_assert_nothing_remains(lead)
     assert "touch nothing" not in " ".join(runners.status()).lower()
     assert "FREEZE" not in runners.run("--gate=0.7").text
-    ended = runners.run("-m", "gate_b or gate_c", "--authorize=ada")
-    assert ended.status == 0, ended.screen
-    ended = runners.run("-m", "destructive", "--authorize=ada")
-    assert ended.status == 0, ended.screen
+    completed = []
+    while not any("destructive" in command for command in completed):
+        lead.run("status")
+        lead.screen = re.search("(?m)^next: .*", lead.screen)[0]
+        assert lead.screen not in completed
+        completed.append(lead.screen)
+        lead.run_printed("--inventory")
 
 
 @pytest.mark.extended

@@ -134,6 +134,7 @@ def test_a_second_restore_joins_no_agent_and_the_drill_then_passes(lab_runners):
     clear_latch_and_assert_nothing_remains(lead)
     assert "touch nothing" not in " ".join(runners.status()).lower()
     assert "FREEZE" not in runners.run("--gate=0.7").text
+    lead.run("--gate=0.3", "--attest=0.3=the settings show it", "--operator=Lead")
     completed = []
     while not any("destructive" in command for command in completed):
         lead.run("status")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import traceback
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
@@ -90,9 +91,9 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         raise
     fixtures = _include_fixtures(observation, item, attempt)
     item.stash[_TEST] = observation
-    findings = [_describe_denial(command) for command in _list_ignored_denials(usage)]
-    findings += [assertion.finding for assertion in usage.list_misleading_assertions()]
-    # A fixture may still assert something in its teardown.
+    # A fixture may still read a result or assert something in its teardown.
+    has_teardown = any(inspect.isgeneratorfunction(fixture.func) for fixture in fixtures)
+    findings = [] if has_teardown else _list_mistakes(usage)
     if not fixtures:
         findings += _check_without_assertion(observation, item, attempt)
     if findings:
@@ -101,7 +102,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
-    """Count the assertions in the teardown of a test that has passed so far, and add its notes."""
+    """Observe the teardown of a test that has passed so far, and add its notes."""
     run = get_run(item)
     observation = item.stash.get(_TEST, None)
     if run is None or run.current is None or observation is None:
@@ -110,10 +111,15 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     attempt = run.current
     if attempt.errors or attempt.not_run:
         return (yield)
-    with observation.tracer.trace():
+    teardown = Usage()
+    with record_usage(teardown, run.client), observation.tracer.trace():
         yield
-    if finding := next(_check_without_assertion(observation, item, attempt), None):
-        item.stash[LATE_ERROR] = InconclusiveError(finding)
+    # A failed cleanup does not weaken a check, but a drill's teardown may be its undo.
+    observation.usage.include(teardown, only_read_commands=not attempt.gate.drill)
+    findings = _list_mistakes(observation.usage)
+    findings += _check_without_assertion(observation, item, attempt)
+    if findings:
+        item.stash[LATE_ERROR] = InconclusiveError(findings[0])
         attempt.record_error("call", item.stash[LATE_ERROR])
         return
     for note in dict.fromkeys(_list_notes(observation, run, attempt)):
@@ -145,10 +151,17 @@ def _include_fixtures(
     return [fixture for fixture in fixtures if fixture in used]
 
 
+def _list_mistakes(usage: Usage) -> list[Finding]:
+    """Return the findings for ignored denials, and for assertions that could not have failed."""
+    findings = [_describe_denial(command) for command in _list_ignored_denials(usage)]
+    return findings + [assertion.finding for assertion in usage.list_misleading_assertions()]
+
+
 def _list_ignored_denials(usage: Usage) -> Iterator[Command]:
     """Yield the commands that were denied and printed nothing, unless the test has noticed."""
     for command in usage.commands:
-        has_output = bool(command.result.stdout_bytes.strip())
+        # `wc -l` and `grep -c` print 0 if they get no input.
+        has_output = command.result.stdout_bytes.strip() not in {b"", b"0"}
         if command.denial and not has_output and not usage.has_read_status_or_error(command):
             yield command
 
@@ -156,7 +169,7 @@ def _list_ignored_denials(usage: Usage) -> Iterator[Command]:
 def _describe_denial(command: Command) -> Finding:
     """Return the finding for a denied command."""
     return Finding(
-        f'the command at {command.location} printed nothing but the error "{command.denial}"',
+        f'the command at {command.location} gave no answer but the error "{command.denial}"',
         where=command.result.backend.hostname,
         hint=Fix("run it inside `with host.sudo():`, or assert `.failed` if it must be denied"),
     )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import copy
 import re
+import shlex
 import sys
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -42,11 +43,14 @@ _STATUS_AND_ERROR: Final = frozenset(
 _RUN_METHODS: Final = frozenset({"run", "run_expect", "run_test", "check_output"})
 _HOST_MODULES: Final = ("testinfra.", "rke2_acceptance.cluster.transport.host")
 _DENIAL: Final = re.compile(
-    r"(permission|access) denied|operation not permitted|authentication (is )?required"
+    r"(permission|access) ?denied|operation not permitted|not authorized|you may not"
+    r"|(authentication|authorization) ((is )?required|failed|failure)|returned error: 40[13]"
     r"|\b(forbidden|unauthorized)(?=[):]|$)|you must be logged in"
-    r"|(must|needs? to|ha(s|ve) to) be (run as )?(root|superuser)|only root can"
+    r"|(must|needs? to|ha(s|ve) to) (be |(be )?run (as|with) )(root|superuser|privileged)"
+    r"|only root can|are you root|root (access|permissions?|privileges?) (is |are )?required"
     r"|requires? (root|superuser)|(insufficient|not have enough) (permission|privilege)s?"
-    r"|not seeing messages from other users",
+    # This is all that `journalctl` and `sshd -T` tell an ordinary user.
+    r"|not seeing messages from other users|no hostkeys available",
     re.IGNORECASE,
 )
 # sshd, the shell or sudo can print these before a command that then runs normally.
@@ -54,8 +58,8 @@ _STARTUP_WARNING: Final = re.compile(
     r"(?i:could not (chdir|change directory) to )|sudo: |shell-init: "
     r"|\S*sh: \S*(bashrc|profile): "
 )
-# The exit status of a pipeline or a list is only that of its last command.
-_COMMAND_SEPARATOR: Final = re.compile(r"[|;\n]")
+# A line with a pipeline, a list or a substitution has only the exit status of its last command.
+_COMMAND_SEPARATOR: Final = re.compile(r"[|;\n`]|\$\(")
 
 
 @dataclass
@@ -73,6 +77,12 @@ class Command:
     result: CommandResult
     location: str
     denial: str
+
+    def repeats(self, earlier: Command) -> bool:
+        """Return whether this is the same command on the same host, perhaps with sudo."""
+        is_same_host = self.result.backend.hostname == earlier.result.backend.hostname
+        endings = (f" {earlier.line}", f" {shlex.quote(earlier.line)}")
+        return is_same_host and f" {self.line}".endswith(endings)
 
 
 @dataclass
@@ -105,7 +115,12 @@ class Usage:
 
     def has_read_status_or_error(self, command: Command) -> bool:
         """Return whether the user's code has looked at how the command ended."""
-        return bool(self.get_reads(command.result) & _STATUS_AND_ERROR)
+        # A test may run a command once for its status, and again for its output.
+        return any(
+            self.get_reads(other.result) & _STATUS_AND_ERROR
+            for other in self.commands
+            if other.result == command.result
+        )
 
     def list_misleading_assertions(self) -> list[ObjectAssertion]:
         """Return the assertions of objects of which the user's code has read nothing."""
@@ -123,6 +138,8 @@ class Usage:
 
 _recordings: list[tuple[Usage, RemoteClient]] = []
 """The running test and fixtures, innermost last. All threads record into the last one."""
+_denials: dict[int, tuple[Command, Usage]] = {}
+"""Each denied command and who ran it, by the id of its result, which a helper may have cached."""
 
 
 @contextmanager
@@ -175,12 +192,21 @@ def _wrap_run(original: Callable[..., CommandResult]) -> Callable[..., CommandRe
 def _record_command(usage: Usage, command: Command) -> None:
     """Record a command if it did not succeed, and forget a denial that it has overcome."""
     for earlier in usage.commands:
-        is_same_host = earlier.result.backend.hostname == command.result.backend.hostname
         # A test may try again with sudo when it gets no output.
-        is_retry = is_same_host and command.line.endswith(earlier.line)
-        if is_retry and earlier.denial and not command.denial:
+        if earlier.denial and not command.denial and command.repeats(earlier):
             usage.record_read(earlier.result, "stderr")
     if command.result.failed or command.denial:
+        usage.commands.append(command)
+    if command.denial:
+        _denials[id(command.result)] = (command, usage)
+
+
+def _record_cached_denial(usage: Usage, value: object) -> None:
+    """Record the denied command whose result is being read, unless its caller has noticed."""
+    if id(value) not in _denials or usage.get_reads(value):
+        return
+    command, origin = _denials[id(value)]
+    if origin is not usage and not origin.has_read_status_or_error(command):
         usage.commands.append(command)
 
 
@@ -193,9 +219,14 @@ def _record_implicit_reads(
     usage.record_read(result, "stdout")
     expected = method.f_locals.get("expected", [0])
     # A denial goes unnoticed if both success and failure are accepted, or if a pipe hides it.
-    hides_failure = result.rc in expected and (result.failed or _COMMAND_SEPARATOR.search(line))
+    hides_failure = result.rc in expected and (result.failed or _discards_status(line))
     if 0 not in expected or not hides_failure:
         usage.record_read(result, "rc")
+
+
+def _discards_status(line: str) -> bool:
+    """Return whether the line can succeed without having noticed that a command in it failed."""
+    return bool(_COMMAND_SEPARATOR.search(line)) and "$?" not in line
 
 
 def _find_denial(result: CommandResult) -> str:
@@ -214,6 +245,7 @@ def _get_attribute(owner: object, name: str) -> object:
     if not _recordings or name.startswith("__") or _is_internal(frame):
         return object.__getattribute__(owner, name)
     for usage, _ in _recordings[-1:]:
+        _record_cached_denial(usage, owner)
         usage.record_read(owner, name)
         for assertion in usage.assertions:
             # Each `host.file(path)` is a new object for the same file.

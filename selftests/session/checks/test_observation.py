@@ -1,10 +1,12 @@
 """What a user's test does at run time decides whether its outcome counts."""
 
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer
+from rke2_acceptance.session.checks.testinfra_usage import _find_denial
 
 HEAD = """
 import inspect, subprocess, unittest
@@ -29,6 +31,12 @@ CASES = [
     ("assert not ThreadPoolExecutor().submit(host.run, READ).result().stdout", *DENIED),
     ("if not host.run(READ).stdout: pytest.skip('nothing to check')", *DENIED),
     ("assert not host.run('echo Error \\\\(Forbidden\\\\) >&2; false').stdout", "UNKNOWN"),
+    ("assert host.check_output(READ + ' | wc -l') == '0'", *DENIED),
+    ("host.check_output(f'test -z \"$({READ})\"')", *DENIED),
+    ("assert host.run('false').failed and not host.run(READ).stdout", *DENIED),
+    ("assert host.run(READ).failed and not host.run(READ).stdout", "PASS"),
+    ("host.check_output(READ + '; test $? -ne 0')", "PASS"),
+    ("assert host.run(READ).stdout or host.run('sudo sh -c %s', READ).stdout", "PASS"),
     ("assert host.run(READ).failed", "PASS"),
     ("assert host.run(READ).succeeded", "FAIL"),
     ("assert 'denied' in host.run(READ).stderr", "PASS"),
@@ -76,7 +84,27 @@ def test_mistakes_are_unknown_and_the_nearest_sound_tests_pass(folder):
     assert folder.decides(CASES, HEAD).status == 1
 
 
+@pytest.mark.parametrize(
+    "error",
+    [
+        "Authorization failed.",
+        "su: Authentication failure",
+        "must be privileged to use -u",
+        "Error: This command has to be run with superuser privileges",
+        "Root privileges are required to run this command.",
+        "server must run as root",
+        "passwd: You may not view or modify password information for root.",
+        "An error occurred (AccessDenied) when calling the ListObjectsV2 operation",
+        "sshd: no hostkeys available -- exiting.",
+        "curl: (22) The requested URL returned error: 403",
+    ],
+)
+def test_a_denial_is_recognized_in_the_words_of_common_programs(error):
+    assert _find_denial(SimpleNamespace(stderr_bytes=error.encode()))
+
+
 FIXTURES = """
+import functools
 pytestmark = pytest.mark.nodes("rke-cp01")
 READ = "cat /etc/rancher/rke2/rke2.yaml"
 
@@ -99,6 +127,29 @@ def text(host): return host.run(READ).stdout
 @pytest.fixture(scope="module")
 def results(host): return [host.run(READ), host.run("echo a")]
 
+@pytest.fixture
+def later():
+    functions = []
+    yield functions.append
+    for function in functions:
+        assert function()
+
+@pytest.fixture
+def cleanup(host):
+    yield
+    host.run(READ)
+
+@functools.cache
+def read_once(host): return host.run(READ)
+
+def test_unknown_helper(host): assert not read_once(host).stdout
+def test_unknown_cached_helper(host): assert not read_once(host).stdout
+def test_cached_helper(host): assert read_once(host).failed
+def test_unknown_late_denial(host, later): later(lambda: not host.run(READ).stdout)
+def test_unknown_late_object(host, later): later(lambda: host.file("/etc/licence"))
+def test_unknown_before_cleanup(host, cleanup): assert not host.run(READ).stdout
+def test_late_status(host, later): result = host.run(READ); later(lambda: result.failed)
+def test_denied_cleanup(cleanup): assert READ
 def test_first(verified): pass
 def test_cached(verified): pass
 def test_teardown(verified_later): pass

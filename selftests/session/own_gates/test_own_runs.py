@@ -143,6 +143,31 @@ def test_a_drill_that_started_and_did_not_pass_is_named_and_blocks_the_next(repo
     assert not (repository.path / "ran").exists()
 
 
+DENIED_UNDO = """
+    pytestmark = pytest.mark.drill
+    phase("shop", "Shop")
+
+    @pytest.fixture
+    def undo(get_host):
+        yield
+        get_host("server-1").run("touch /etc/repaired")
+
+    @gate("shop.1")
+    def test_first(undo): assert undo is None
+
+    @gate("shop.2")
+    def test_second(undo): assert undo is None
+"""
+
+
+def test_a_drill_whose_undo_is_denied_in_its_teardown_blocks_the_next(repository):
+    repository.write(DENIED_UNDO)
+    output = repository.run("-m", "gate_shop", "--authorize=Ana", status=1)
+    assert repository.verdicts == {"shop.1": "UNKNOWN", "shop.2": "BLOCKED"}
+    assert "permission denied" in output
+    assert "UNDO NOT CONFIRMED" in output
+
+
 def test_a_failed_gate_that_was_deleted_blocks_until_it_is_retired(repository):
     kept = (
         "phase('x', 'X'); phase('y', 'Y', after='x')\n@gate('y.1')\ndef test_next(): assert True\n"

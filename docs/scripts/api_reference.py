@@ -20,7 +20,7 @@ Gates, drills and checks import these names from `rke2_acceptance.api`, which st
 release to release. **Every other module is internal** and may change.
 `pytest --lab --fixtures` describes the fixtures.
 
-This page leaves out the members that mainly the suite itself uses. `help()` describes those too.
+This page only names the members that mainly the suite itself uses. `help()` describes them.
 """
 SECTIONS = {
     "Declaring gates and checks": (
@@ -75,7 +75,7 @@ _DESCRIBED_MEMBERS = {
     "Step": "title node argv timeout mode script",
     "AllowedGap": "cause at within longest",
     "AvailabilityMonitor": "mark",
-    "Fix": "effects requires otherwise",
+    "Fix": "__new__ effects requires otherwise",
 }
 """The members that authors of tests need. Other classes have all their members described."""
 _SUPPORTING_TYPES_HEADER = """\
@@ -149,6 +149,8 @@ def _render_members(cls: type) -> Iterator[str]:
     if bases:
         yield f"It extends [`{bases[0].__name__}`](#{bases[0].__name__.lower()})."
     yield "\n".join(members[name] for name in described)
+    if others := [name for name in members if name not in described and name[0] != "_"]:
+        yield f"Other members: {_format_names(others)}."
 
 
 def list_members(cls: type) -> Iterator[tuple[str, str]]:

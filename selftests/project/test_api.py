@@ -85,3 +85,12 @@ def test_every_field_is_described():
     items = [item for cls in classes for _, item in api_reference.list_members(cls)]
     assert items
     assert [item for item in items if re.fullmatch(r"- `[a-z_]+: [^`]*`", item)] == []
+
+
+def test_the_reference_names_every_public_member():
+    words = set(re.findall(r"`(\w+)", api_reference.render()))
+    values = [getattr(api, name) for name in api_reference.list_described_names()]
+    # `query` is a class too, but it is used and described as a decorator.
+    classes = [value for value in values if inspect.isclass(value) and value is not api.query]
+    members = {name for cls in classes for name, _ in api_reference.list_members(cls)}
+    assert [name for name in members - words if not name.startswith("_")] == []

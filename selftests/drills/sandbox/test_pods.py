@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from selftests.components.gate_runner import GateOutcome
 from selftests.drills.sandbox.fake_api import RUN, FakeApi, as_running
 from selftests.drills.sandbox.run_gate import run_gate
 
@@ -60,7 +61,7 @@ def api_with_nslookup(stdout, rc=0, stderr=""):
 def test_only_dns_answers_determine_the_verdict(gate, stdout, rc, verdict):
     actual, output, _ = run_gate(api_with_nslookup(stdout, rc), gate)
     assert actual == verdict, output
-    assert all(char.isprintable() for char in output)
+    assert GateOutcome(actual, output).is_printable()
 
 
 def test_the_short_name_lookup_is_recorded_with_the_full_one():

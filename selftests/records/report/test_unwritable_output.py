@@ -65,7 +65,7 @@ def test_interrupt_prints_one_message(ledger, command, capsys, monkeypatch):
     def interrupted(*_arguments, **_more):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(command_line.anchors, "verify_log", interrupted)
+    monkeypatch.setattr(command_line.anchors, "read_report_anchors", interrupted)
     code = command_line.main([command, f"--reports={ledger.folder.parent}"])
     out, err = capsys.readouterr()
     assert (code, out, err) == (130, "", "interrupted; the log is unchanged\n")

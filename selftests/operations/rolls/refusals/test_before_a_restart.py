@@ -129,7 +129,9 @@ def test_running_settings_that_cannot_be_read_are_inconclusive(registered, messa
 
 
 def build_startup(values):
-    return SimpleNamespace(values=values, locate=lambda _: "config.yaml")
+    return SimpleNamespace(
+        values=values, locate=lambda _: "config.yaml", advise=lambda *_: "edit it"
+    )
 
 
 STARTUP_CHECKS = (

@@ -33,6 +33,7 @@ from rke2_acceptance.components.ceph.network.ping import (
     check_monitors_reply_to_ping,
     check_no_rp_filter_drops,
     check_path_mtu,
+    explain_lost_pings,
     summarize_rp_filter,
 )
 from rke2_acceptance.components.ceph.network.routes import (
@@ -303,7 +304,8 @@ def test_every_node_pings_every_monitor(
     STOP: ping loss.
     """
     require_routing_enabled(ceph_routing.config(), blocked, record)
-    require_no_findings(check_monitors_reply_to_ping(ping.to_monitors(), cluster))
+    findings = check_monitors_reply_to_ping(ping.to_monitors(), cluster)
+    require_no_findings(explain_lost_pings(findings, ping))
     record("observed", f"Every ping {_describe_paths(cluster)} was answered.")
 
 

@@ -15,7 +15,7 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.host.iproute import parse_links
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
-from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.host.units import Unit, Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_consistently
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.cluster.queries.results import (
@@ -44,6 +44,11 @@ if TYPE_CHECKING:
 _CHECK_VRRP = (
     "if it is dead on one, that VIP is the stale one\n"
     "if it runs on each holder, check VRRP: router ID, peers, IP protocol 112"
+)
+_ALLOW_VRRP = Fix(
+    "Allow VRRP (IP protocol 112) between the servers in every firewall. If it is allowed, compare "
+    "their router IDs, peers and passwords, and find out whether the VIP was added by hand.",
+    Effect.HARMLESS,
 )
 _CHECK_SCRIPT = "it should have given the VIP up: look at its check script, whose weight must be 0"
 
@@ -75,6 +80,8 @@ class VipStatus:
 
     nodes: tuple[NodeVipStatus, ...]
     applied: AppliedServers
+    is_vrrp_split: bool = False
+    """Whether several servers hold the VIP although keepalived runs on each of them."""
 
     @property
     def holders(self) -> tuple[str, ...]:
@@ -94,7 +101,13 @@ class Vip(Observer):
             self._query_node_status(node.name) for node in self.cluster.api_servers
         )
         applied, statuses = yield self.observer_for(Rke2).applied_servers.subquery(), node_queries
-        return VipStatus(statuses, applied)
+        status = VipStatus(statuses, applied)
+        if len(status.holders) <= 1:
+            return status
+        keepalived = self.observer_for(Units).keepalived.subquery
+        units = yield [or_unknown(keepalived(self.cluster.node(name))) for name in status.holders]
+        is_split = all(isinstance(unit, Unit) and unit.sub == "running" for unit in units)
+        return VipStatus(statuses, applied, is_vrrp_split=is_split)
 
     @query
     def worker_addresses(self) -> Query[dict[str, tuple[InterfaceAddress, ...] | Unknown]]:
@@ -237,7 +250,7 @@ def _build_multiple_holders_finding(
     observed = f"{len(status.holders)} nodes hold the VIP {cluster.network.vip}"
     holders = ", ".join(status.holders)
     hint = Diagnose(f"{format_unit_hint(holders, 'keepalived')}\n{_CHECK_VRRP}")
-    return Finding(
+    finding = Finding(
         observed,
         where=holders,
         expected="expected 1",
@@ -245,6 +258,14 @@ def _build_multiple_holders_finding(
         hint=hint,
         cause="several holders of the VIP",
     ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
+    if not status.is_vrrp_split:
+        return finding
+    reason = "keepalived runs on each holder, so VRRP advertisements are probably lost or rejected"
+    return finding.copy_with(
+        details=(reason, *details),
+        diagnose=(format_unit_hint(holders, "keepalived"),),
+        hint=_ALLOW_VRRP,
+    )
 
 
 def _get_unready_reason(node_status: NodeVipStatus, applied: AppliedServers) -> str | Unknown:

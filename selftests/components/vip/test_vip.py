@@ -3,7 +3,16 @@
 import pytest
 
 from selftests.components.gate_runner import run_gate
-from selftests.components.texts import ADDRS, CPS, CURL, FIND_CONFIG, SHOW_SERVER, VIP, unit
+from selftests.components.texts import (
+    ADDRS,
+    CPS,
+    CURL,
+    FIND_CONFIG,
+    SHOW_KEEPALIVED,
+    SHOW_SERVER,
+    VIP,
+    unit,
+)
 from selftests.components.world import Reply, assign_vip, build_addresses_reply, healthy
 
 REFUSED = Reply("\n000", rc=7)
@@ -184,6 +193,8 @@ def test_connection_lost_during_the_wait_is_unknown(world):
 
 
 def test_finding_for_two_holders_has_all_its_fields(world):
+    killed = unit("keepalived.service", ActiveState="failed", SubState="failed")
+    world.say("rke-cp01", SHOW_KEEPALIVED, Reply(killed))
     assign_vip(world, "rke-cp01", "rke-cp02")
     (finding,) = run_gate(world, "B.3").text.findings
     assert (finding.observed, finding.expected) == ("2 nodes hold the VIP 10.72.0.20", "expected 1")
@@ -202,6 +213,7 @@ def test_two_holders_are_not_both_told_to_release_the_vip(world):
     assign_vip(world, "rke-cp02", "rke-cp03")
     (finding,) = run_gate(world, "B.3").text.findings
     assert finding.details == (
+        "keepalived runs on each holder, so VRRP advertisements are probably lost or rejected",
         "rke-cp02  10.72.0.20/23 on eth0   only one server may have it",
         "rke-cp03  10.72.0.20/23 on eth0   only one server may have it",
         "rke-cp01 should have it (highest priority with a ready API)",

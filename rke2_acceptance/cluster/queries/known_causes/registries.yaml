@@ -48,6 +48,12 @@ registry-error:
   repair: Read the log of that registry or proxy, or wait until its outage has ended. For a TLS error, check whether it requires a client certificate. The node keeps trying.
   effects: [harmless]
   source: rancher/rke2-docs:docs/install/private_registry.md
+registry-resolver:
+  match: ['(pull|pulling|unpack|get runtime) image.*lookup \S+( on \S+)?: (try again|temporary failure|server misbehaving|i/o timeout|(read|dial) udp)']
+  meaning: the node cannot resolve the registry's name, because its DNS server fails or does not answer
+  repair: Correct the DNS servers in the host's network settings, or the route to them. Pulls use the host's /etc/resolv.conf, and not CoreDNS. If a mirror or an archive should have had the image, check registries.yaml and agent/images instead.
+  effects: [harmless]
+  source: golang/go:src/net/net.go
 registry-unreachable:
   match: ['(pull|pulling|unpack) image.*(dial tcp|failed to do request)']
   meaning: the image is not on the node, and the node cannot reach the quoted registry

@@ -233,7 +233,7 @@ node-selector-unmatched:
   match: ['nodes are available: (?!.*volume).*didn''t match pod''s node affinity']
   logs: [message]
   meaning: no usable node matches the pod's node selector or affinity
-  repair: Compare the pod's `nodeSelector` and affinity with the nodes' labels. Correct the workload at its source, or label or join the nodes that it is meant for.
+  repair: Compare the pod's `nodeSelector` and affinity with the nodes' labels. Correct the workload at its source, or label or join the nodes that it is meant for. Do not give servers the workers' label.
   effects: [changes-etcd]
   source: kubernetes/kubernetes:pkg/scheduler/framework/plugins/nodeaffinity/node_affinity.go
   is_symptom: true

@@ -25,6 +25,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
     list_node_monitor_pairs,
@@ -99,7 +100,12 @@ class Pings(Observer):
             for at_mtu, above_mtu in pings
         )
 
-    def _ping(self, node: str, monitor: IPv4Address, options: str = "") -> Query[MonitorPing]:
+    @query
+    def from_gateway(self, monitor: str) -> Query[MonitorPing]:
+        """Ping a monitor from the gateway, which needs neither forwarding nor a return route."""
+        return self._ping(require_gateway(self.cluster).name, monitor)
+
+    def _ping(self, node: str, monitor: IPv4Address | str, options: str = "") -> Query[MonitorPing]:
         """Ping a Ceph monitor from a node and return the result."""
         command = f"ping -n -c {_PING_COUNT} -W 2 {options}{monitor}"
         request = HostCommand(node, command, self.cluster.limits.ping)
@@ -116,6 +122,31 @@ def check_monitors_reply_to_ping(pings: Sequence[MonitorPing], cluster: Cluster)
     return collect_node_monitor_findings(
         [(ping.node, ping.monitor, _check_no_packet_loss(*ping)) for ping in pings], cluster
     )
+
+
+def explain_lost_pings(findings: Findings, pings: Pings) -> Findings:
+    """Name the return route in the findings if a monitor answers the gateway but no node."""
+    if not findings:
+        return findings
+    results = pings.to_monitors()
+    silent = {result.monitor for result in results}
+    for _, monitor, ping in results:
+        if isinstance(ping, Unknown) or ping.received or ping.no_route:
+            silent.discard(monitor)
+    for monitor in sorted(silent):
+        ping = pings.from_gateway.refresh(monitor).ping
+        if not isinstance(ping, Unknown) and ping.received:
+            repair = (
+                "If F1.c and F1.d show no fault, ask Ceph's owner to route the nodes' network "
+                "through the gateway on every monitor and OSD host (F1.b). Do not masquerade."
+            )
+            detail = f"{monitor} answers the gateway, so Ceph probably lacks the return route"
+            fix = Fix(repair, Effect.HARMLESS)
+            return tuple(
+                finding.copy_with(details=(detail, *finding.details), hint=fix)
+                for finding in map(Finding, findings)
+            )
+    return findings
 
 
 def check_path_mtu(probes: Sequence[MtuProbe], cluster: Cluster) -> Findings:

@@ -90,10 +90,12 @@ class CephLan:
         hosts = {*self.monitor_ports, *self.osd_hosts}
         if target not in hosts - self.powered_off_monitors - self.blocked_osd_hosts:
             return False
-        # Replies are accepted as established traffic, even without the rule for traffic from Ceph.
-        if not (self.has_link and self.has_return_route and self.forward_out):
-            return False
         gateway = world.hosts[world.layout.gateway.name] if world.layout.gateway else source
+        # Replies are accepted as established traffic, even without the rule for traffic from Ceph.
+        is_routed = self.has_return_route and self.forward_out
+        is_on_link = source.machine == world.layout.gateway
+        if not (self.has_link and (is_routed or is_on_link)):
+            return False
         if self.rp_filter_blocks_monitors:
             self.rp_filter_drops += 1
             return False

@@ -4,6 +4,7 @@ registry-certificate: 'Failed to pull image "r.example/a:1": x509: certificate s
 registry-rate-limit: 'Failed to pull image "r.example/a:1": 429 Too Many Requests - Server message: toomanyrequests'
 registry-credentials: 'Failed to pull image "r.example/a:1": pull access denied, repository does not exist or may require authorization'
 image-missing: 'Failed to pull image "r.example/a:1": r.example/a:1: not found'
+registry-resolver: 'Failed to pull image "r.example/a:1": failed to do request: dial tcp: lookup r.example: Try again'
 registry-unreachable: 'Failed to pull image "r.example/a:1": failed to do request: dial tcp: lookup r.example: no such host'
 pod-security: 'pods "a" is forbidden: violates PodSecurity "restricted:latest": runAsNonRoot != true'
 rancher-namespace-webhook: 'admission webhook "rancher.cattle.io.namespaces" denied the request: Unauthorized'

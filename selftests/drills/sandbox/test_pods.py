@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from selftests.components.gate_runner import GateOutcome
+from rke2_acceptance.cluster.queries.known_causes import get_cause
 from selftests.drills.sandbox.fake_api import RUN, FakeApi, as_running
 from selftests.drills.sandbox.run_gate import run_gate
 
@@ -61,7 +61,8 @@ def api_with_nslookup(stdout, rc=0, stderr=""):
 def test_only_dns_answers_determine_the_verdict(gate, stdout, rc, verdict):
     actual, output, _ = run_gate(api_with_nslookup(stdout, rc), gate)
     assert actual == verdict, output
-    assert GateOutcome(actual, output).is_printable()
+    [repair] = get_cause("cluster-dns-unreachable").list_steps()
+    assert output.replace(f"\n{repair}", "").isprintable()
 
 
 def test_the_short_name_lookup_is_recorded_with_the_full_one():

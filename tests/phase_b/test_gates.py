@@ -186,6 +186,8 @@ def test_rke2_is_configured_as_the_facts_say(rke2: Rke2, cluster: Cluster, recor
     servers = sorted(rke2.applied_servers().names)
     record("applied", servers)
     fixed = rke2.fixed_settings()
+    if fixed.left_out:
+        record("left_out", fixed.left_out)
     require_no_findings(check_rke2_config(rke2.configuration(), cluster, fixed))
     record(
         "observed",

@@ -5,9 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from ipaddress import IPv4Network, ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
 from rke2_acceptance.cluster.queries.kube.model import Object, parse_list, parse_object
@@ -18,7 +19,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.query import Observer, Query
@@ -46,11 +47,25 @@ class FixedSettings:
     mismatches: Mapping[str, str] = field(default_factory=dict)
     is_unused: bool = False
 
+    @property
+    def left_out(self) -> dict[str, str]:
+        """Return the reason for each live value that could not be checked."""
+        reason = not_checked_because("the API did not show it")
+        return {f"the live {key}": reason for key in _KEYS if key not in self.mismatches}
+
     def describe_coverage(self) -> str:
         """Return what a passing gate has confirmed about the running cluster."""
         if unchecked := [key for key in _KEYS if key not in self.mismatches]:
             return f"Not checked, because the API did not show it: the live {', '.join(unchecked)}."
         return "The running cluster has the same CNI setting and networks."
+
+
+def get_expected_ranges(cluster: Cluster, key: str) -> list[IPv4Network | IPv6Network]:
+    """Return the inventory's ranges for `cluster-cidr` or `service-cidr`, the IPv4 one first."""
+    network = cluster.network
+    if key == "cluster-cidr":
+        return [network.pods, network.pods_v6] if network.pods_v6 else [network.pods]
+    return [network.services, network.services_v6] if network.services_v6 else [network.services]
 
 
 def query_fixed_settings(observer: Observer) -> Query[FixedSettings]:
@@ -101,8 +116,9 @@ def _compare_pod_ranges(cluster: Cluster, nodes: Result) -> str:
     }
     if not owners:
         raise ParseError("no Node has a pod range")
+    expected = get_expected_ranges(cluster, "cluster-cidr")
     for network, name in owners.items():
-        if isinstance(network, IPv4Network) and not network.subnet_of(cluster.network.pods):
+        if not any(network[0] in allowed and network[-1] in allowed for allowed in expected):
             return f"Node {excerpt(name)} has the pod range {network}"
     return ""
 
@@ -111,7 +127,8 @@ def _compare_service_address(cluster: Cluster, result: Result) -> str:
     """Describe the API's Service unless it has the first address of the inventory's range."""
     service = parse_kubectl_result(result, lambda text: parse_object(text, Service))
     address = ip_address(service.addresses[0])
-    if address == cluster.network.services.network_address + 1:
+    expected = get_expected_ranges(cluster, "service-cidr")
+    if any(address == network.network_address + 1 for network in expected):
         return ""
     return f"the Service `kubernetes` has the address {address}"
 
@@ -143,8 +160,8 @@ def _is_part_of_new_cluster(item: Object, cluster: Cluster) -> bool:
 def check_fixed_settings(settings: FixedSettings, cluster: Cluster) -> Iterator[Finding]:
     """Yield a finding for each setting that the running cluster has wrong for good."""
     expected = {
-        "cluster-cidr": str(cluster.network.pods),
-        "service-cidr": str(cluster.network.services),
+        "cluster-cidr": ",".join(map(str, get_expected_ranges(cluster, "cluster-cidr"))),
+        "service-cidr": ",".join(map(str, get_expected_ranges(cluster, "service-cidr"))),
         "cni": "none",
     }
     for key, evidence in settings.mismatches.items():
@@ -157,8 +174,32 @@ def check_fixed_settings(settings: FixedSettings, cluster: Cluster) -> Iterator[
             )
 
 
+def advise_on_range(
+    key: str, configured: Iterable[str], settings: FixedSettings, cluster: Cluster
+) -> list[Fix]:
+    """Return the advice for a server whose files have these ranges instead of the inventory's."""
+    networks = []
+    for text in configured:
+        with suppress(ValueError):
+            networks.append(ip_network(text.strip(), strict=False))
+    expected = get_expected_ranges(cluster, key)
+    # The objects show addresses from a range, but neither its size nor every IP family.
+    overlaps = any(network.overlaps(other) for network in networks for other in expected)
+    if overlaps and settings.mismatches.get(key) == "":
+        advice = (
+            f"`{key}` cannot be changed in a started cluster, and this one's addresses may come "
+            "from either value. Apply nothing until you know which value it was first started "
+            "with. Then put that value into both the inventory and the role's variables."
+        )
+        return [Fix(advice, Effect.HARMLESS)]
+    return advise_on_fixed_setting(key, settings)
+
+
 def advise_on_fixed_setting(key: str, settings: FixedSettings) -> list[Fix]:
     """Return the advice for a setting that is wrong in a server's files or in the cluster."""
+    if any(settings.mismatches.values()) and not settings.mismatches.get(key):
+        # Applying the role would also apply the value that the cluster can no longer take.
+        return []
     if key not in settings.mismatches:
         advice = (
             f"`{key}` cannot be changed once a cluster has started, and this cluster's value could "

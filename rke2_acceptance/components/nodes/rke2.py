@@ -35,7 +35,9 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.nodes.fixed_settings import (
     FixedSettings,
     advise_on_fixed_setting,
+    advise_on_range,
     check_fixed_settings,
+    get_expected_ranges,
     query_fixed_settings,
 )
 from rke2_acceptance.components.nodes.rke2_config import (
@@ -299,10 +301,12 @@ def _check_node_config(
     if values.get("cni") != ("none",):
         mismatch = build_mismatch("cni", "expected none")
         yield Finding(mismatch, fix=advise_on_fixed_setting("cni", fixed))
-    for key, cidr in (("cluster-cidr", network.pods), ("service-cidr", network.services)):
-        if [_normalize_address(value, ip_network) for value in values.get(key, ())] != [str(cidr)]:
-            mismatch = build_mismatch(key, f"expected {cidr}")
-            yield Finding(mismatch, fix=advise_on_fixed_setting(key, fixed))
+    for key in ("cluster-cidr", "service-cidr"):
+        ranges = [str(cidr) for cidr in get_expected_ranges(cluster, key)]
+        configured = [_normalize_address(value, ip_network) for value in values.get(key, ())]
+        if sorted(configured) != sorted(ranges):
+            mismatch = build_mismatch(key, f"expected {','.join(ranges)}")
+            yield Finding(mismatch, fix=advise_on_range(key, configured, fixed, cluster))
     names = {_normalize_address(value, ip_address) for value in values.get("tls-san", ())}
     if missing := [str(value) for value in network.tls_san if str(value) not in names]:
         yield Finding(

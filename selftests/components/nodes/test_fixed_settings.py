@@ -1,6 +1,8 @@
 """B.8 checks the values that a cluster keeps from its first start, and advises by them."""
 
 import json
+from dataclasses import replace
+from ipaddress import ip_network
 
 import pytest
 
@@ -30,7 +32,7 @@ def build_object(kind, name, namespace=""):
 
 
 def list_server(pod_range="10.64.0.0/24", arguments=("--cni", "none")):
-    node = node_object(FIRST, podCIDRs=[pod_range])
+    node = node_object(FIRST, podCIDRs=pod_range.split(","))
     node["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "true"
     node["metadata"]["annotations"] = {"rke2.io/node-args": json.dumps(["server", *arguments])}
     return items([node])
@@ -96,4 +98,33 @@ def test_values_that_cannot_be_read_are_not_taken_for_right():
     run_gate(world, "B.8").expect("FAIL", "could not be read")
     world = healthy()
     world.silence(FIRST, GET_NODES)
-    assert "Not checked" in run_gate(world, "B.8").expect("PASS").facts["observed"]
+    facts = run_gate(world, "B.8").expect("PASS").facts
+    assert "Not checked" in facts["observed"]
+    assert list(facts["left_out"]) == ["the live cluster-cidr", "the live cni"]
+
+
+@pytest.mark.parametrize("configured", ["10.64.0.0/12", "10.64.0.0/16", "10.64.0.0/14,fd00::/56"])
+def test_the_file_is_not_blamed_if_the_cluster_may_have_its_range(configured):
+    world = rke2(rke2_config(FIRST).replace("10.64.0.0/14", configured), FIRST)
+    world.say(FIRST, GET_NODES, Reply(list_server()))
+    outcome = run_gate(world, "B.8").expect("FAIL", "Apply nothing")
+    assert "apply it again" not in outcome.text
+
+
+def test_a_wrong_first_start_postpones_the_correction_of_other_ranges():
+    world = with_wrong_range_in_file()
+    world.say(FIRST, GET_NODES, Reply(list_server(arguments=())))
+    world.say(FIRST, GET_CONTENTS, list_contents())
+    outcome = run_gate(world, "B.8").expect("FAIL", "another cni")
+    assert "apply it again" not in outcome.text
+
+
+def test_an_ipv6_range_is_right_only_if_the_inventory_has_it():
+    world = rke2(rke2_config(FIRST).replace("10.64.0.0/14", "10.64.0.0/14,fd00::/56"), FIRST)
+    world.say(FIRST, GET_NODES, Reply(list_server("10.64.0.0/24,fd00::/64")))
+    world.say(FIRST, GET_CONTENTS, list_contents())
+    run_gate(world, "B.8").expect("FAIL", "has the pod range fd00::/64")
+    network = replace(world.cluster.network, pods_v6=ip_network("fd00::/56"))
+    world.cluster = replace(world.cluster, network=network)
+    # Only the other servers, whose files lack the IPv6 range, are still reported.
+    assert FIRST not in run_gate(world, "B.8").expect("FAIL", "rke-cp02").text

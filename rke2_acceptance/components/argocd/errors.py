@@ -49,9 +49,14 @@ COMPARISON_ERRORS: Final = (
         "Find out from the log of argocd-repo-server whether it waits for Git, renders slowly or "
         "gets no requests. Then repair that connection, or give it more CPU and memory.",
     ),
+    KnownError(
+        r"helm (pull|dependency build|repo add|registry login)\b",
+        "a Helm chart cannot be fetched",
+        "Check the chart's address, version and credential, and DNS and egress from the cluster.",
+    ),
     CREDENTIAL_REFUSED,
     KnownError(
-        r"x509:|\btls: ",
+        r"x509:|(: |^)tls: ",
         "TLS to the Git server fails",
         "Check that the right server answers, with a valid certificate. If its CA is private, add "
         "that CA to the ConfigMap argocd-tls-certs-cm.",
@@ -80,8 +85,15 @@ COMPARISON_ERRORS: Final = (
 )
 """The errors of fetching the desired and the live state. The first that matches wins."""
 SYNC_ERRORS: Final = (
+    # This comes first, because the reply of a webhook can resemble any other error.
     KnownError(
-        r"crd is installed|no matches for kind|could not find the requested resource",
+        r"failed calling webhook",
+        "an admission webhook does not work",
+        "Repair the quoted webhook, and sync again.",
+    ),
+    KnownError(
+        r"crd is installed|no matches for kind"
+        r"|^(?!.*failed to get cluster).*could not find the requested resource",
         "the cluster lacks the CRD of a resource",
         "Install that CRD, or correct the resource's apiVersion and kind in Git. Then sync again.",
     ),
@@ -100,11 +112,6 @@ SYNC_ERRORS: Final = (
         r'namespaces "\S+" not found',
         "the namespace of a resource does not exist",
         "Add the Namespace in Git, or the sync option CreateNamespace=true, and sync again.",
-    ),
-    KnownError(
-        r"failed calling webhook",
-        "an admission webhook does not work",
-        "Repair the quoted webhook, and sync again.",
     ),
 )
 """The errors of validating an Application and of applying its resources."""

@@ -35,6 +35,9 @@ ERRORS = [
     'INSTALLATION FAILED: parse error at (db:1): function "<@>" not defined',
     'runc create failed: invalid environment variable "MAIL=<@>": contains nul byte',
     "range can't iterate over <@>",
+    "`helm template . --namespace a --set <db.login=@ --set b=@>` failed exit status 1",
+    'patch: Invalid value: "<map[data:map[db:plumtree] metadata:map[]]>": illegal base64 data',
+    'Get "https://registry.example/layer?X-Amz-Signature=<@>&a=1": EOF',
 ]
 """Errors in which `@` stands for a secret, and the text between `<` and `>` must be removed."""
 

@@ -115,7 +115,13 @@ _HELM_RULES: Final = (
         rf"(failed parsing --set[\w-]{{0,10}} data: key (?:map )?{_QUOTE}){_UP_TO_QUOTE}",
         "failed parsing --set",
     ),
+    # Argo CD repeats the command that has failed, with the Application's parameters.
+    build_prefix_rule(
+        r"(`helm template [^`\n]{0,1024}?--set[\w-]{0,10} )[^\n]+?(?=` failed|\n|\Z)",
+        "helm template",
+    ),
     # The API server repeats an object that it rejects as a Go value.
+    build_prefix_rule(rf"(Invalid value: {_QUOTE})(?=map\[){_UP_TO_QUOTE}", "invalid value: "),
     build_prefix_rule(
         r"(Invalid value: (?:&|\[\])?(?:core|apps|batch)\.(?:Pod|Container|EnvVar|Job)\w*\{)"
         r"[^\n]+?(?=\}: |\n|\Z)",

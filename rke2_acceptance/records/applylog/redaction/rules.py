@@ -307,6 +307,10 @@ REDACTION_RULES = (
         r"(://)(?=[\w-]{0,64}?[0-9])(?=[\w-]{0,64}?[a-z])(?=[\w-]{0,64}?[A-Z])[\w-]{8,256}+",
         suffix="@",
     ),
+    # A registry redirects to a signed URL, which lets anyone who knows it download the layer.
+    build_prefix_rule(
+        r"(?i)((?:[?&]|\\u0026)(?:(?:x-amz-|x-goog-)?signature|sig)=)[\w%+/=~-]++", "sig"
+    ),
     # Webhook URLs, which let anyone who knows them post messages.
     build_prefix_rule(
         r"((?:hooks\.slack\.com/[a-z]{1,16}|discord(?:app)?\.com/api/webhooks"

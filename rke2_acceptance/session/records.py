@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.requests import CommandResult, ExecResult, HttpResponse
 from rke2_acceptance.cluster.queries.results import withhold_user_fields
 from rke2_acceptance.common.findings.causes import HAZARDS
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import is_abbreviated
 from rke2_acceptance.drills.advice import adapt_advice
@@ -101,12 +102,17 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     found = serialize_findings(
         reason, None if gate.is_user_code else cluster, has_links=bool(gate.symptom_of)
     )
-    if attempt.not_run or not gate.acceptable:
+    if attempt.not_run:
         return found
     findings = split_into_findings(reason)
     # Many findings share one tuple, so equal tuples are removed before they are read.
     groups = dict.fromkeys(finding.unchecked for finding in findings)
-    unchecked = list(dict.fromkeys(text for group in groups for text in group))
+    outranked = list(dict.fromkeys(Finding(text) for group in groups for text in group))
+    if gate.symptom_of:
+        found |= _drop_empty_fields(refusals=_serialize_refusals(outranked, cluster))
+    if not gate.acceptable:
+        return found
+    unchecked = list(dict.fromkeys(str.__str__(item.copy_with(hint="")) for item in outranked))
     found["hazards"] = sorted({str(finding.shows) for finding in findings} & HAZARDS.keys())
     found |= _drop_empty_fields(unchecked=list(map(redact, unchecked[:MAX_LOGGED_ITEMS])))
     has_ended = attempt.call_completed or bool(attempt.errors.keys() & {"setup", "call"})
@@ -116,6 +122,19 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     is_cut = any(len(items) > MAX_LOGGED_ITEMS for items in lists)
     found["abbreviated"] = is_cut or is_abbreviated(str(list_observations(found)))
     return found
+
+
+def _serialize_refusals(reasons: Sequence[Finding], cluster: Cluster) -> list[dict[str, Any]]:
+    """Return the reasons that need a repair of their own, such as a refused login or sudo."""
+    entries = []
+    for reason in reasons[:MAX_LOGGED_ITEMS]:
+        if reason.may_be_effect or not (reason.cause or reason.shows == FindingCode.LOGIN_REFUSED):
+            continue
+        # These steps have not been through the filter that withholds dangerous repairs.
+        is_harmless = all(getattr(step, "effects", ()) == {Effect.HARMLESS} for step in reason.fix)
+        shown = reason if is_harmless else reason.copy_with(fix=())
+        entries.append(REDACTOR.redact_fields(serialize_finding(shown, cluster)))
+    return entries
 
 
 def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateRecord:

@@ -457,9 +457,7 @@ def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Fi
         raise InconclusiveError(format_findings(reasons))
     if not reasons:
         return tuple(by_level[Level.FAIL])
-    unchecked = tuple(
-        str.__str__(reason.copy_with(hint="")) for reason in split_into_findings(*reasons)
-    )
+    unchecked = tuple(split_into_findings(*reasons))
     return tuple(_add_unchecked(failure, unchecked) for failure in by_level[Level.FAIL])
 
 

@@ -13,6 +13,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
@@ -289,7 +290,7 @@ def require_executed(result: Result) -> CommandResult:
             "sudo refused to run a command",
             detail,
             Diagnose(f"on {host}: sudo -n -l"),
-            may_be_effect=False,
+            is_refusal=True,
         )
     if result.rc == 127 and _SUDO_NOT_INSTALLED.search(result.stderr_text):
         host = result.request.host
@@ -369,7 +370,7 @@ def _get_program_name(output: CommandResult) -> str:
 
 
 def _inconclusive_error(
-    output: CommandResult, observed: str, detail: str, hint: str, *, may_be_effect: bool = True
+    output: CommandResult, observed: str, detail: str, hint: str, *, is_refusal: bool = False
 ) -> InconclusiveError:
     """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
     host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
@@ -379,6 +380,7 @@ def _inconclusive_error(
             where=host,
             details=[detail_line],
             hint=hint,
-            may_be_effect=may_be_effect,
+            may_be_effect=not is_refusal,
+            shows=FindingCode.LOGIN_REFUSED if is_refusal else "",
         )
     )

@@ -41,6 +41,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import redact_start
 from rke2_acceptance.components.nodes.pins import format_pin_hint
@@ -192,7 +193,10 @@ class ArgoCdCli(Observer):
                 stderr_reason(output),
                 "type the password at the prompt, never into the command",
             ],
-            hint=Fix(format_argocd_hint(self.cluster, "login", "--username", "admin")),
+            hint=Fix(
+                format_argocd_hint(self.cluster, "login", "--username", "admin"), Effect.HARMLESS
+            ),
+            shows=FindingCode.LOGIN_REFUSED,
         )
 
     def _describe_server_failure(self, output: CommandResult) -> Finding:

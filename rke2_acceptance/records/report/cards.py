@@ -253,6 +253,12 @@ def _build_failure_cards(
         for record in records
         if record.verdict is Verdict.BLOCKED and record.facts.get(CAUSES)
     ]
+    # A failure outranks a refused login in the same gate, but repairing it leaves the refusal.
+    failing += [
+        replace(record, verdict=Verdict.UNKNOWN, found={"findings": refusals}, facts={})
+        for record in failing
+        if (refusals := record.found.get("refusals"))
+    ]
     modes = {record.is_api_only for record in failing}
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
     pass_times = _find_last_pass_times(log) if failing else {}

@@ -22,7 +22,7 @@ from rke2_acceptance.session.cause_matching import has_split_etcd
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.gate_causes import CauseFinder
 from rke2_acceptance.session.outcomes import GateAttempt
-from rke2_acceptance.session.records import serialize_findings
+from rke2_acceptance.session.records import serialize_failure, serialize_findings
 from selftests.components.gate_runner import run_gate
 from selftests.operations.health.harness import reply
 from selftests.operations.rolls.harness import serve_roll
@@ -101,7 +101,8 @@ def run_and_examine(examiner, key):
     )
     examiner.explain_failure(attempt, error)
     assert attempt.describe(error) == outcome.text
-    found = serialize_findings(attempt.describe(error), cluster, has_links=True)
+    attempt.errors["call"] = error
+    found = serialize_failure(attempt, cluster)
     return create_record(gate_id, found, outcome.verdict, node=node or None, facts=attempt.facts)
 
 

@@ -8,14 +8,17 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.operations.health.examination.gate_causes import Causes
 from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
 from rke2_acceptance.procedures.runbook.tables.phase_f import F1_GATES
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import CardStatus, build_problem_cards
 from rke2_acceptance.records.report.layout import format_cards
+from rke2_acceptance.session.cause_matching import match_causes
 from rke2_acceptance.session.records import serialize_findings
 from selftests import passed
+from selftests.components.world import wetopi
 from selftests.operations.health.harness import reply
 from selftests.records.report import test_gate_causes
 from selftests.records.report.test_gate_causes import (
@@ -219,3 +222,30 @@ def test_an_unreachable_host_stays_unknown_if_it_overtakes_no_stop():
         records.append(create_record("C.1", serialize_findings(finding), verdict))
     cards = build_problem_cards(records, LogState())
     assert [card.status for card in cards] == [CardStatus.STOP, CardStatus.UNKNOWN]
+
+
+def test_a_failure_hides_no_refused_sudo_in_the_same_gate(run_gates):
+    cards = run_gates(["C.1"], {"node-dead": "rke-cp03"}, {"sudo-denied": SERVER})
+    assert [card.status for card in cards] == [CardStatus.STOP, CardStatus.UNKNOWN]
+    assert "--ask-sudo-password" in get_text(cards[1])
+
+
+def test_a_failure_hides_no_missing_login_in_the_same_gate(run_gates):
+    error = "Argo CD server address unspecified"
+    version = reply("wetopi-ops01", "argocd version", "argocd: v3.4.9\n", stderr=error, rc=1)
+    cards = run_gates(["G.2"], changes=[version])
+    assert [card.status for card in cards] == [CardStatus.STOP, CardStatus.UNKNOWN]
+    assert "argocd login" in get_text(cards[1])
+
+
+def test_broken_ssh_does_not_explain_a_crashing_pod_on_a_ready_node():
+    unreachable = Finding("is unreachable", where=WORKER, code=Cause.UNREACHABLE)
+    crash = Finding("crashes", where=WORKER, may_be_effect=True, shows=Cause.POD_DOWN.on("agent"))
+    causes = Causes(ready_nodes={WORKER})
+    causes.add(unreachable)
+    arguments = (wetopi(), get_gate("D2.agents").symptom_of, [crash], lambda: causes)
+    match = match_causes(*arguments, is_inconclusive=False)
+    assert match.unexplained == [crash]
+    assert match.causes == [unreachable]
+    causes.ready_nodes.clear()
+    assert not match_causes(*arguments, is_inconclusive=False).unexplained

@@ -81,10 +81,12 @@ class Causes:
     Attributes:
         by_name: The faults. Each is also listed under its id.
         absent_nodes: The names of the nodes on which RKE2 is not installed.
+        ready_nodes: The names of the nodes that the API reports as Ready.
     """
 
     by_name: dict[str, Finding] = field(default_factory=dict)
     absent_nodes: set[str] = field(default_factory=set)
+    ready_nodes: set[str] = field(default_factory=set)
 
     def add(self, finding: Finding, *names: str, symptom_of: Sequence[str] = ()) -> None:
         """Add a fault under these names, as a symptom of the first listed cause that is present."""
@@ -138,10 +140,11 @@ def query_causes(
         or_unknown(ctx.query(Vip).status.subquery()) if cluster.has(Part.KEEPALIVED) else None,
         or_unknown(query_gateway_fault(ctx, cluster.gateway)) if cluster.gateway else None,
     )
+    causes = Causes()
     if isinstance(registered, NodeList):
+        causes.ready_nodes = {item.name for item in registered.nodes if item.ready_status == "True"}
         silent = _list_silent_workers(cluster, registered, nodes)
         hosts = [*hosts, *(yield [_query_host(ctx, node) for node in silent])]
-    causes = Causes()
     if isinstance(gateway_fault, Finding):
         causes.add(gateway_fault, Cause.GATEWAY_DOWN)
     for host in hosts:

@@ -264,7 +264,7 @@ def _build_multiple_holders_finding(
     return finding.copy_with(
         details=(reason, *details),
         diagnose=(format_unit_hint(holders, "keepalived"),),
-        hint=_ALLOW_VRRP,
+        fix=(_ALLOW_VRRP,),
     )
 
 

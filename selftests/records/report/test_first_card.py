@@ -17,6 +17,7 @@ run_gates = test_gate_causes.run_gates
 def test_two_holders_that_both_run_keepalived_point_to_vrrp(run_gates):
     (card,) = run_gates(["B.3"], TWO_HOLDERS)
     assert "Allow VRRP" in get_text(card)
+    assert "journalctl -u keepalived" in get_text(card)
 
 
 @pytest.mark.parametrize(

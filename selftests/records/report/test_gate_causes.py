@@ -64,18 +64,18 @@ def shared_lab(tmp_path_factory):
 
 
 @pytest.fixture
-def run_gates(shared_lab, tmp_path):
+def run_gates(shared_lab, tmp_path, tmp_path_factory):
     """Return a function that applies faults, runs gates in this process and returns the cards."""
 
-    def run(keys, *faults, changes=(), read_log=LogState, verdicts=None):
-        shared_lab.reset()
-        command_log = shared_lab.lab.world.log
-        shared_lab.apply({"faults": list(faults)}, *changes)
+    def run_on(lab, keys, *faults, changes=(), read_log=LogState, verdicts=None):
+        lab.reset()
+        command_log = lab.lab.world.log
+        lab.apply({"faults": list(faults)}, *changes)
         # A fault that takes RKE2 off a server builds the lab's state anew, without this log.
-        shared_lab.lab.world.log = command_log
+        lab.lab.world.log = command_log
         state = SimpleNamespace(
-            cluster=shared_lab.cluster,
-            client=shared_lab.client,
+            cluster=lab.cluster,
+            client=lab.client,
             graph=select_procedure().expand(NODES),
             ledger=SimpleNamespace(folder=tmp_path, run="1", read=read_log),
             verdicts=verdicts or {},
@@ -83,6 +83,14 @@ def run_gates(shared_lab, tmp_path):
         examiner = Examiner(state, clock=lambda: 0.0)
         records = [run_and_examine(examiner, key) for key in keys]
         return build_problem_cards([record for record in records if record], LogState())
+
+    def run(keys, *faults, **options):
+        if not any("ssh-auth-denied" in fault for fault in faults):
+            return run_on(shared_lab, keys, *faults, **options)
+        # A client never retries a refused login, which would affect all later tests.
+        with serve_roll(tmp_path_factory.mktemp("lab"), **NO_WAITING) as lab:
+            lab.client.forget = lab.client.clear_cache
+            return run_on(lab, keys, *faults, **options)
 
     return run
 

@@ -6,7 +6,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
-from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause, is_shown_by_gate
+from rke2_acceptance.common.findings.causes import (
+    HOST_OUTAGES,
+    IF_INCONCLUSIVE,
+    Cause,
+    is_shown_by_gate,
+)
 from rke2_acceptance.operations.health.examination.gate_causes import Causes
 
 if TYPE_CHECKING:
@@ -44,7 +49,7 @@ def match_causes(
     )
     causes = measure() if is_worth_measuring else Causes()
     # A host that is down is reported even if it explains none of the findings.
-    used = {cause.id: cause for cause in causes.by_name.values() if cause.code == Cause.UNREACHABLE}
+    used = {cause.id: cause for cause in causes.by_name.values() if cause.code in HOST_OUTAGES}
     linked = []
     unexplained = []
     for finding, groups in zip(findings, options, strict=True):

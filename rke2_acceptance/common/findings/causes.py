@@ -60,6 +60,9 @@ def is_shown_by_gate(name: str) -> bool:
     return name[:1].isupper() or name.partition(" ")[0] in shown
 
 
+HOST_OUTAGES: Final = frozenset({Cause.UNREACHABLE, Cause.GATEWAY_DOWN})
+"""The faults that are reported early, and even if they explain none of a gate's findings."""
+
 HAZARDS: Final[dict[str, str]] = {
     Cause.ETCD_SPLIT: "a second etcd cluster",
     Cause.DUPLICATE_ADDRESS: "a duplicate address",

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import get_hint_label
-from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.causes import HOST_OUTAGES, Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated, shorten
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
@@ -292,7 +292,7 @@ def _rank_problem(problem: GateProblem) -> CardRank:
         return CardRank.HAZARD
     code = str(list_finding_entries(records[0])[0].get("code"))
     # A roll takes hosts down on purpose.
-    if code in {Cause.UNREACHABLE, FindingCode.SSH_UNREACHABLE} and not records[0].roll_id:
+    if code in {*HOST_OUTAGES, FindingCode.SSH_UNREACHABLE} and not records[0].roll_id:
         return CardRank.UNREACHABLE_HOST
     return CardRank.OTHER
 

@@ -519,9 +519,12 @@ def _add_pod_causes(causes: Causes, ctx: Context, registered: NodeList) -> Query
             names = [Cause.CILIUM_AGENT.on(node.name) for node in joined]
             causes.add(_build_no_cilium_finding(cluster), Cause.CILIUM_ABSENT, *names)
             return
-        for node in joined:
-            _add_agent_cause(causes, node, agents)
         _add_component_causes(causes, Cause.CILIUM_OPERATOR, pods.CILIUM_OPERATOR, operators)
+        # In a new cluster, every agent waits for an operator to register Cilium's CRDs.
+        has_operator = any(pod.node for pod in operators.pods)
+        has_agent = any(pod.healthy for pod in agents.pods)
+        for node in joined:
+            _add_agent_cause(causes, node, agents, needs_operator=not (has_operator or has_agent))
     if cluster.has(Part.HUBBLE):
         _add_component_causes(causes, Cause.HUBBLE_RELAY, pods.HUBBLE_RELAY, relays)
     # One pod of CoreDNS that works is enough to answer.
@@ -542,7 +545,7 @@ def _build_no_cilium_finding(cluster: Cluster) -> Finding:
     )
 
 
-def _add_agent_cause(causes: Causes, node: Node, agents: PodList) -> None:
+def _add_agent_cause(causes: Causes, node: Node, agents: PodList, *, needs_operator: bool) -> None:
     """Add the fault of a node whose Cilium agent is missing or not Ready."""
     own_pods = [pod for pod in agents.pods if pod.node == node.name]
     names = [
@@ -560,7 +563,10 @@ def _add_agent_cause(causes: Causes, node: Node, agents: PodList) -> None:
             own_pods, agent.name, [node], Diagnose(agent.hint)
         )
         finding = Finding(findings[0], code=Cause.CILIUM_AGENT)
-        causes.add(finding, *names, symptom_of=finding.symptom_of)
+        deeper = list(finding.symptom_of)
+        if needs_operator and any(pod.phase == "Running" for pod in own_pods):
+            deeper.append(Cause.CILIUM_OPERATOR)
+        causes.add(finding, *names, symptom_of=deeper)
 
 
 def _add_component_causes(

@@ -7,9 +7,15 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, split_into_findings
+from rke2_acceptance.cluster.queries.host.forwarding import (
+    FIND_SYSCTL_COMMAND,
+    READ_FORWARDING_COMMANDS,
+)
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse
 from rke2_acceptance.cluster.queries.results import (
+    parse_stdout,
     require_executed,
+    require_success,
 )
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
@@ -21,16 +27,19 @@ if TYPE_CHECKING:
 
 
 def query_gateway_fault(ctx: Context, gateway: Gateway) -> Query[Finding | None]:
-    """Return the fault of a gateway that answers neither a ping nor SSH.
+    """Return the fault of a gateway that does not forward, or answers neither a ping nor SSH.
 
-    A firewall may drop either of them, and most phases need no login on the gateway.
+    A firewall may drop either of those, so one that fails is no fault.
     """
     command = f"ping -c 1 -W 2 {gateway.address}"
-    ping = yield HostCommand(ctx.cluster.admin_host, command, ctx.limits.ping)
-    if require_executed(ping).rc == 0:
-        return None
-    result = yield HostCommand(gateway.name, "true", ctx.limits.command)
+    ping, result = yield (
+        HostCommand(ctx.cluster.admin_host, command, ctx.limits.ping),
+        HostCommand(gateway.name, READ_FORWARDING_COMMANDS[4], ctx.limits.command),
+    )
     if not isinstance(result, NoResponse):
+        is_off = parse_stdout(require_success(result), str.strip) == "0"
+        return _build_no_forwarding_finding(gateway) if is_off else None
+    if require_executed(ping).rc == 0:
         return None
     reason = split_into_findings(result.reason)[0]
     is_up = reason.shows == FindingCode.CONNECTION_REFUSED
@@ -38,6 +47,18 @@ def query_gateway_fault(ctx: Context, gateway: Gateway) -> Query[Finding | None]
         return None
     detail = "it answers no ping either; the nodes reach registries, Git and Ceph through it"
     return reason.copy_with(code=Cause.UNREACHABLE, details=(*reason.details, detail))
+
+
+def _build_no_forwarding_finding(gateway: Gateway) -> Finding:
+    """Return the finding for a gateway whose kernel does not forward packets."""
+    return Finding(
+        "the gateway forwards no packets, because net.ipv4.ip_forward is 0",
+        where=gateway.name,
+        code=Cause.GATEWAY_DOWN,
+        details=["the nodes reach registries, Git and Ceph through it"],
+        diagnose=[f"on {gateway.name}: {FIND_SYSCTL_COMMAND}"],
+        fix=[Fix("Apply the role nat_gateway again, to turn forwarding on.", Effect.HARMLESS)],
+    )
 
 
 def build_lost_founder_finding(name: str) -> Finding:

@@ -90,6 +90,7 @@ class AssertionTracer:
         self._sees_lines = sys.gettrace() is None
         previous = None if self._sees_lines else sys.getprofile()
         previous_in_threads = threading.gettrace() if self._sees_lines else threading.getprofile()
+        install_in_threads: Callable[[Callable[..., Any] | None], None]
         install_in_threads = threading.settrace if self._sees_lines else threading.setprofile
         self._is_active = True
         install_in_threads(self._on_call)

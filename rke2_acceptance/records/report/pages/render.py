@@ -131,7 +131,7 @@ def _write_reports(folder: Path, runs: list[LoggedRun], at: datetime, head: LogH
     """
     full_runs = {run.id: LoggedRun(run.id) for run in runs}
     last_seqs = {run.lines[-1].seq for run in runs}
-    paths = []
+    paths: list[Path] = []
 
     def add_line(line: LogLine) -> None:
         if full_run := full_runs.get(line.run):

@@ -317,3 +317,16 @@ def test_a_recording_error_is_inconclusive():
         lane(SampleTarget.NEW, "."), STEP, sampling_error="the samples could not be recorded"
     )
     assert "could not be recorded" in check_sampling_complete(troubled, LIMITS)[0]
+
+
+@pytest.mark.parametrize(("took", "is_one_outage"), [(0.6, True), (0.2, False)])
+def test_a_slow_request_that_the_outage_cuts_off_is_not_a_second_outage(took, is_one_outage):
+    samples = [
+        *lane(SampleTarget.NEW, " x", took),
+        *lane(SampleTarget.NEW, ". .xx.."),
+        *lane(SampleTarget.REUSED, "...xx.."),
+        *lane(SampleTarget.CONTROL, "......."),
+    ]
+    availability = compute_availability(samples, STEP)
+    findings = check_api_availability(availability, after(), LIMITS, fault_time=0.1)
+    assert (not findings) is is_one_outage

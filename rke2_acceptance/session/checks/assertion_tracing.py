@@ -89,8 +89,8 @@ class AssertionTracer:
         # it is then enough to call a function that contains an assertion.
         self._sees_lines = sys.gettrace() is None
         previous = None if self._sees_lines else sys.getprofile()
-        previous_in_threads = threading.gettrace() if self._sees_lines else threading.getprofile()
-        install_in_threads: Callable[[Callable[..., Any] | None], None]
+        get_in_threads = threading.gettrace if self._sees_lines else threading.getprofile
+        previous_in_threads: Any = get_in_threads()
         install_in_threads = threading.settrace if self._sees_lines else threading.setprofile
         self._is_active = True
         install_in_threads(self._on_call)

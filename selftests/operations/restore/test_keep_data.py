@@ -424,7 +424,10 @@ def test_a_sighting_by_the_script_alone_holds_back_the_reset(lab):
         assert "local to this workstation" not in lab.step("status").text
         assert f"{SECOND}, {THIRD} ran after" in lab.step("next").failures["action"]
         assert "has run since the database was copied" in lab.try_command(line)[1]
-        assert line in lab.accept("lost-writes").text
+        accepted = lab.accept("lost-writes")
+        assert not accepted.failures
+        [line] = accepted.commands
+        assert "/reset-" in line
     assert lab.try_command(line)[0] == 0
 
 

@@ -106,7 +106,7 @@ class Peer:
             f"{self.name} is unreachable over SSH ({self.address}{port}, {reason})", *details
         )
         if "connection refused" not in reason.lower():
-            return finding
+            return finding.copy_with(shows=FindingCode.NO_CONNECTION)
         # A host that is down cannot refuse a connection.
         hint = f"check that sshd on {self.name} listens on port {self.port}, and the firewall"
         return finding.copy_with(hint=Diagnose(hint), shows=FindingCode.CONNECTION_REFUSED)

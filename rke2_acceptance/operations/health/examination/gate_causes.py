@@ -81,7 +81,7 @@ class Causes:
     Attributes:
         by_name: The faults. Each is also listed under its id.
         absent_nodes: The names of the nodes on which RKE2 is not installed.
-        ready_nodes: The names of the nodes that the API reports as Ready.
+        ready_nodes: The names of the nodes that the API reports as Ready, unless they may be down.
     """
 
     by_name: dict[str, Finding] = field(default_factory=dict)
@@ -242,6 +242,9 @@ def _add_rke2_cause(
     names = [cause.on(name) for cause in (Cause.RKE2_DOWN, Cause.API_DOWN, Cause.QUERY_FAILS)]
     if isinstance(host.rke2, Unknown):
         reason = split_into_findings(host.rke2.reason)[0]
+        if reason.shows == FindingCode.NO_CONNECTION:
+            # A Node stays Ready for most of a minute after its host has gone down.
+            causes.ready_nodes.discard(name)
         # A host that refuses the connection is up. If its kubelet reports, only SSH is broken.
         is_reporting = node_object is not None and node_object.ready_status != "Unknown"
         is_alive = is_reporting and reason.shows == FindingCode.CONNECTION_REFUSED

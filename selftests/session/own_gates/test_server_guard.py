@@ -238,6 +238,8 @@ name: a server will not start again
 faults:
   - config-drop-in: {node: server-2, text: "token: outdated"}
   - server-start-fails: {node: server-2}
+  # Another server leads, because an election could outlast the short limit.
+  - etcd-election-takes-long: {node: server-1, seconds: 0}
   - limit: {name: peer_rejoin, value: 0.1}
 """
 

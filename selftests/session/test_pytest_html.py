@@ -236,8 +236,12 @@ def test_a_link_expands_a_row_that_was_filtered_out(tab, red):
 
 
 @pytest.mark.external
-def test_a_failed_gate_shows_its_rollback_and_a_freeze_its_state(tab, red, frozen):
-    assert "Wipe one server at a time" in show(tab, red)
+def test_a_failed_gate_shows_its_rollback_and_a_freeze_its_state(tab, red, frozen, tmp_path):
+    reports = pass_all_before(tmp_path, Phase.C)
+    suite("--lab", f"--reports={reports}", "--gate=C.1", "--scenario=c-member-down")
+    assert "Wipe one server at a time" in show(tab, find_report(reports))
+    # This card has a repair.
+    assert "Wipe one server at a time" not in show(tab, red)
 
     assert "Escalation and rollback" not in show(tab, frozen)
     card = tab.evaluate("document.querySelector('.card').innerText")

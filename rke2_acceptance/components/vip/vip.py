@@ -46,8 +46,7 @@ _CHECK_VRRP = (
     "if it runs on each holder, check VRRP: router ID, peers, IP protocol 112"
 )
 _ALLOW_VRRP = Fix(
-    "Allow VRRP (IP protocol 112) between the servers in every firewall. If it is allowed, compare "
-    "their router IDs, peers and passwords, and find out whether the VIP was added by hand.",
+    "Allow VRRP (IP protocol 112) between them, and compare their keepalived settings.",
     Effect.HARMLESS,
 )
 _CHECK_SCRIPT = "it should have given the VIP up: look at its check script, whose weight must be 0"
@@ -260,7 +259,7 @@ def _build_multiple_holders_finding(
     ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
     if not status.is_vrrp_split:
         return finding
-    reason = "keepalived runs on each holder, so VRRP advertisements are probably lost or rejected"
+    reason = "each runs keepalived, so VRRP may be blocked"
     return finding.copy_with(
         details=(reason, *details),
         diagnose=(format_unit_hint(holders, "keepalived"),),

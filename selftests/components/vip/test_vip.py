@@ -213,7 +213,7 @@ def test_two_holders_are_not_both_told_to_release_the_vip(world):
     assign_vip(world, "rke-cp02", "rke-cp03")
     (finding,) = run_gate(world, "B.3").text.findings
     assert finding.details == (
-        "keepalived runs on each holder, so VRRP advertisements are probably lost or rejected",
+        "each runs keepalived, so VRRP may be blocked",
         "rke-cp02  10.72.0.20/23 on eth0   only one server may have it",
         "rke-cp03  10.72.0.20/23 on eth0   only one server may have it",
         "rke-cp01 should have it (highest priority with a ready API)",

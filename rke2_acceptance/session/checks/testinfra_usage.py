@@ -21,7 +21,7 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES, InconclusiveError
 from rke2_acceptance.procedures.gates.sources import format_location
-from rke2_acceptance.session.checks.assertion_tracing import find_assertion
+from rke2_acceptance.session.checks.assertion_tracing import find_assertion, is_evaluating
 
 if TYPE_CHECKING:
     import ast
@@ -115,11 +115,10 @@ class Usage:
 
     def has_read_status_or_error(self, command: Command) -> bool:
         """Return whether the user's code has looked at how the command ended."""
-        # A test may run a command once for its status, and again for its output.
+        # A test may copy a result, or run a command once for its status and again for its output.
         return any(
-            self.get_reads(other.result) & _STATUS_AND_ERROR
-            for other in self.commands
-            if other.result == command.result
+            names & _STATUS_AND_ERROR and value == command.result
+            for value, names in self._reads.values()
         )
 
     def list_misleading_assertions(self) -> list[ObjectAssertion]:
@@ -154,6 +153,7 @@ def record_usage(usage: Usage, client: RemoteClient) -> Iterator[None]:
     if "__getattribute__" not in vars(Host):
         Host.run = _wrap_run(Host.run)
         Host.__getattribute__ = _get_attribute
+        CommandResult.__str__ = _format_result
         for kind in (CommandResult, Module, _AddrPort):
             kind.__bool__ = _get_truth_value
             kind.__getattribute__ = _get_attribute
@@ -242,6 +242,8 @@ def _get_attribute(owner: object, name: str) -> object:
     """Return an attribute of a testinfra object, and record that if the user's code reads it."""
     __tracebackhide__ = True
     frame = sys._getframe(1)
+    if name == "__dict__":
+        _record_whole_read(owner, frame)
     if not _recordings or name.startswith("__") or _is_internal(frame):
         return object.__getattribute__(owner, name)
     for usage, _ in _recordings[-1:]:
@@ -256,6 +258,22 @@ def _get_attribute(owner: object, name: str) -> object:
     if type(value) is MethodType and name in frame.f_code.co_names:
         return _Method(value)
     return value
+
+
+def _format_result(result: object) -> str:
+    """Return the text of a command's result, which includes its status and its error."""
+    _record_whole_read(result, sys._getframe(1))
+    return repr(result)
+
+
+def _record_whole_read(value: object, frame: FrameType) -> None:
+    """Record that an assertion sees a denied command's error. Printing it verifies nothing."""
+    if id(value) not in _denials or _is_internal(frame):
+        return
+    statement = find_assertion(frame, frame.f_lineno)
+    if statement and is_evaluating(frame, statement.test):
+        for usage, _ in _recordings[-1:]:
+            usage.record_read(value, "stderr")
 
 
 def _get_truth_value(value: object) -> bool:

@@ -9,7 +9,7 @@ from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer
 from rke2_acceptance.session.checks.testinfra_usage import _find_denial
 
 HEAD = """
-import inspect, subprocess, unittest
+import copy, inspect, subprocess, unittest
 from concurrent.futures import ThreadPoolExecutor
 TOKEN = '/var/lib/rancher/rke2/server/token'
 READ = 'cat /etc/rancher/rke2/rke2.yaml'
@@ -38,6 +38,11 @@ CASES = [
     ("host.check_output(READ + '; test $? -ne 0')", "PASS"),
     ("assert host.run(READ).stdout or host.run('sudo sh -c %s', READ).stdout", "PASS"),
     ("assert host.run(READ).failed", "PASS"),
+    ("result = host.run(READ)\n print(vars(result))\n assert not result.stdout", *DENIED),
+    ("result = host.run(READ); assert result.stdout, str(result)", *DENIED),
+    ("assert vars(host.run(READ))['exit_status']", "PASS"),
+    ("assert 'denied' in str(host.run(READ))", "PASS"),
+    ("assert copy.copy(host.run(READ)).failed", "PASS"),
     ("assert host.run(READ).succeeded", "FAIL"),
     ("assert 'denied' in host.run(READ).stderr", "PASS"),
     ("assert 'denied' in host.run(READ + ' 2>&1').stdout", "PASS"),

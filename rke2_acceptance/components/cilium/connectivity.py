@@ -320,14 +320,15 @@ def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> Connectivi
         sandbox.log(step, state="unknown", host=request.host, why=result.reason)
     else:
         sandbox.log(step, state="done", host=request.host, rc=getattr(result, "rc", None))
-    after = value_or_unknown(history.state)
-    if isinstance(sandbox, DryRunSandbox):
-        with sandbox.planner.only_if(f"{LOG_TEST} fails without quoting a log line"):
-            history.read_logs_since(require_known(before))
     output = require_executed(result)
     for line in output.stderr_text.splitlines():
         parser.feed_line(line)
     report = replace(parser.build_report(output.rc), old_namespaces=old_namespaces)
+    # Reading the counters takes one command on each agent.
+    after = value_or_unknown(lambda: history.state(with_drops=DROP_TEST in report.failed))
+    if isinstance(sandbox, DryRunSandbox):
+        with sandbox.planner.only_if(f"{LOG_TEST} fails without quoting a log line"):
+            history.read_logs_since(require_known(before))
     return discount_earlier_events(report, before, after, history)
 
 

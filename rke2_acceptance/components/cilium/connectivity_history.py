@@ -130,8 +130,8 @@ class CiliumHistory(Observer):
     """Queries of what Cilium's pods and earlier tests have accumulated."""
 
     @query
-    def state(self) -> Query[CiliumState]:
-        """Return the current restart counts and drop counters."""
+    def state(self, *, with_drops: bool = True) -> Query[CiliumState]:
+        """Return the current restart counts and, if they are wanted, the drop counters."""
         request = objects.build_list_request(self.cluster, PodObject.path_in(SYSTEM_NAMESPACE))
         time, response = yield Uncached((or_unknown(self._query_time()), request))
         all_pods: tuple[Pod, ...] = self.or_placeholder(
@@ -144,6 +144,9 @@ class CiliumHistory(Observer):
             lambda: {pod.node: pod.name for pod in pods if CILIUM_AGENT.label in pod.labels},
             {"<node>": make_placeholder("cilium-pod")},
         )
+        if not with_drops:
+            unread = Unknown("the drop counters were not read")
+            return CiliumState(time, pods, dict.fromkeys(agents, unread))
         drops = yield Uncached(
             {node: or_unknown(self._query_drops(pod)) for node, pod in agents.items()}
         )

@@ -6,7 +6,8 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import permutations
+from itertools import islice, product
+from math import ceil
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -46,6 +47,8 @@ if TYPE_CHECKING:
 HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""
 _MAX_LISTED_NODES: Final = 6
+_MAX_TUNNEL_SOURCES: Final = 16
+"""Each agent reports on every node, so reading all agents costs the square of their number."""
 _VXLAN_PORT: Final = 8472
 _GENEVE_PORT: Final = 6081
 _AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
@@ -60,6 +63,10 @@ class CiliumLan(Observer):
     @query
     def connectivity(self) -> Query[LanConnectivity]:
         """Return the Hubble port and tunnel probe results between all joined nodes."""
+        return (yield from self._probe_nodes(len(self.cluster.nodes)))
+
+    def _probe_nodes(self, max_sources: int) -> Query[LanConnectivity]:
+        """Test every joined node from at most this many, which are spread over the inventory."""
         cluster = self.cluster
         node_list, pods = yield (
             build_node_list_request(cluster),
@@ -80,12 +87,13 @@ class CiliumLan(Observer):
         agents = self.or_placeholder(
             find_agent_pods, {node: [f"<agent on {node.name}>"] for node in cluster.nodes}
         )
+        step = ceil(len(agents) / max_sources) if agents else 1
         subqueries = {
             node.name: (
                 self._probe_hubble_ports(node, agents),
                 or_unknown(query_agent_health(cluster, node.name, pod_names)),
             )
-            for node, pod_names in agents.items()
+            for node, pod_names in islice(agents.items(), 0, None, step)
         }
         results = yield Uncached(subqueries)
         ports = {
@@ -93,7 +101,9 @@ class CiliumLan(Observer):
             for port_results, _ in results.values()
             for pair, tcp_result in port_results.items()
         }
-        return LanConnectivity(ports, {name: health for name, (_, health) in results.items()})
+        reports = {name: health for name, (_, health) in results.items()}
+        other_nodes = tuple(node.name for node in agents if node.name not in reports)
+        return LanConnectivity(ports, reports, other_nodes)
 
     @query
     def tunnel(self) -> Query[tuple[int, LanConnectivity] | Unknown | None]:
@@ -101,7 +111,7 @@ class CiliumLan(Observer):
         without_hubble = replace(self.cluster, parts=self.cluster.parts - {Part.HUBBLE})
         response, lan = yield (
             build_cilium_config_request(self.cluster),
-            or_unknown(CiliumLan(without_hubble, self.client).connectivity.subquery()),
+            or_unknown(CiliumLan(without_hubble, self.client)._probe_nodes(_MAX_TUNNEL_SOURCES)),
         )
         config = value_or_unknown(lambda: objects.parse_response(response, parse_cilium_config))
         if isinstance(config, Unknown):
@@ -143,18 +153,28 @@ HubblePortResults = dict[tuple[str, str], TcpResult | Unknown]
 
 @dataclass(frozen=True, slots=True)
 class LanConnectivity:
-    """The Hubble port results between the registered nodes, and each agent's health report."""
+    """The Hubble port results between the registered nodes, and each agent's health report.
+
+    Attributes:
+        other_nodes: The registered nodes that were only the targets of tests.
+    """
 
     ports: HubblePortResults
     agents: dict[str, AgentHealth | Unknown]
+    other_nodes: tuple[str, ...] = ()
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """Return the names of all registered nodes."""
+        return (*self.agents, *self.other_nodes)
 
     def iter_probes(self) -> Iterator[tuple[str, str, EndpointProbe | None]]:
         """Yield (source, target, probe) from each agent that reported to each other node.
 
         The probe is None if the agent does not know the target.
         """
-        for source, target in permutations(self.agents, 2):
-            if not isinstance(health := self.agents[source], Unknown):
+        for source, target in product(self.agents, self.nodes):
+            if source != target and not isinstance(health := self.agents[source], Unknown):
                 yield source, target, health.nodes.get(target)
 
 
@@ -265,7 +285,7 @@ def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Fi
     for source, target, probe in lan.iter_probes():
         if probe and probe.failed:
             failed.setdefault(target, {})[source] = probe
-    isolated = {name for name, sources in failed.items() if len(sources) == len(lan.agents) - 1}
+    isolated = {name for name, sources in failed.items() if lan.agents.keys() <= {name, *sources}}
     for target, sources in failed.items():
         # A node that is cut off reaches no other node either, which is no fault of theirs.
         if target not in isolated and isolated.issuperset(sources):
@@ -292,7 +312,7 @@ def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterat
     if len(lan.agents) < 2:
         message = "fewer than 2 nodes are registered: no connection can be tested"
         yield Finding(message, hint=Diagnose("kubectl get nodes"))
-    yield from check_node_names_registered(cluster.control_planes, lan.agents)
+    yield from check_node_names_registered(cluster.control_planes, lan.nodes)
     unknown_results = {
         source: tcp_result
         for (source, _), tcp_result in lan.ports.items()

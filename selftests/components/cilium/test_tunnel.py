@@ -1,8 +1,13 @@
 """D2.status tests the tunnel that Cilium uses, once the workers have joined."""
 
+from itertools import permutations
+
 import pytest
 
+from rke2_acceptance.cluster.queries.requests import KubeExec
+from rke2_acceptance.components.cilium import lan
 from selftests.components import gate_runner
+from selftests.components.installed import NODES, build_cilium_world
 from selftests.operations.health.harness import fault, merge
 from selftests.operations.rolls.harness import serve_roll
 from tests.d2 import test_cilium
@@ -35,3 +40,17 @@ def test_only_the_blocked_worker_is_named_with_the_port_in_use(tmp_path, monkeyp
         lab.reset()
         lab.apply(fault("health-checking-off"))
         assert "was not checked" in run_with({}).expect("PASS").facts["remarks"][0]
+
+
+@pytest.mark.parametrize("blocked", [None, *NODES])
+def test_a_sample_of_the_agents_finds_any_blocked_node(blocked, monkeypatch):
+    monkeypatch.setattr(lan, "_MAX_TUNNEL_SOURCES", 3)
+    world = build_cilium_world()
+    for source, target in permutations(NODES, 2):
+        if blocked in {source, target}:
+            world.probe(source, target, http={"status": "Connection timed out"})
+
+    findings = lan.check_tunnel_in_use(lan.CiliumLan(world.cluster, world).tunnel(), world.cluster)
+
+    assert [finding.where for finding in findings] == ([blocked] if blocked else [])
+    assert sum(isinstance(request, KubeExec) for request in world.sent) == 3

@@ -68,16 +68,6 @@ def find_assertion(frame: FrameType, line: int) -> ast.Assert | None:
     return statement if isinstance(statement, ast.Assert) else None
 
 
-def is_evaluating(frame: FrameType, expression: ast.expr) -> bool:
-    """Return whether the frame's current instruction belongs to the expression."""
-    position = inspect.getframeinfo(frame, context=0).positions
-    if position is None or position.col_offset is None:
-        return False
-    start = (expression.lineno, expression.col_offset)
-    end = (expression.end_lineno or 0, expression.end_col_offset or 0)
-    return start <= (frame.f_lineno, position.col_offset) < end
-
-
 class AssertionTracer:
     """Follows one test or fixture, with its helpers and threads.
 

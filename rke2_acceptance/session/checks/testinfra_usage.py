@@ -21,7 +21,7 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES, InconclusiveError
 from rke2_acceptance.procedures.gates.sources import format_location
-from rke2_acceptance.session.checks.assertion_tracing import find_assertion, is_evaluating
+from rke2_acceptance.session.checks.assertion_tracing import find_assertion
 
 if TYPE_CHECKING:
     import ast
@@ -153,7 +153,6 @@ def record_usage(usage: Usage, client: RemoteClient) -> Iterator[None]:
     if "__getattribute__" not in vars(Host):
         Host.run = _wrap_run(Host.run)
         Host.__getattribute__ = _get_attribute
-        CommandResult.__str__ = _format_result
         for kind in (CommandResult, Module, _AddrPort):
             kind.__bool__ = _get_truth_value
             kind.__getattribute__ = _get_attribute
@@ -242,8 +241,6 @@ def _get_attribute(owner: object, name: str) -> object:
     """Return an attribute of a testinfra object, and record that if the user's code reads it."""
     __tracebackhide__ = True
     frame = sys._getframe(1)
-    if name == "__dict__":
-        _record_whole_read(owner, frame)
     if not _recordings or name.startswith("__") or _is_internal(frame):
         return object.__getattribute__(owner, name)
     for usage, _ in _recordings[-1:]:
@@ -258,22 +255,6 @@ def _get_attribute(owner: object, name: str) -> object:
     if type(value) is MethodType and name in frame.f_code.co_names:
         return _Method(value)
     return value
-
-
-def _format_result(result: object) -> str:
-    """Return the text of a command's result, which includes its status and its error."""
-    _record_whole_read(result, sys._getframe(1))
-    return repr(result)
-
-
-def _record_whole_read(value: object, frame: FrameType) -> None:
-    """Record that an assertion sees a denied command's error. Printing it verifies nothing."""
-    if id(value) not in _denials or _is_internal(frame):
-        return
-    statement = find_assertion(frame, frame.f_lineno)
-    if statement and is_evaluating(frame, statement.test):
-        for usage, _ in _recordings[-1:]:
-            usage.record_read(value, "stderr")
 
 
 def _get_truth_value(value: object) -> bool:

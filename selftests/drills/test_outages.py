@@ -319,7 +319,7 @@ def test_a_recording_error_is_inconclusive():
     assert "could not be recorded" in check_sampling_complete(troubled, LIMITS)[0]
 
 
-@pytest.mark.parametrize(("took", "is_one_outage"), [(0.6, True), (0.2, False)])
+@pytest.mark.parametrize(("took", "is_one_outage"), [(0.6, True), (0.4, True), (0.2, False)])
 def test_a_slow_request_that_the_outage_cuts_off_is_not_a_second_outage(took, is_one_outage):
     samples = [
         *lane(SampleTarget.NEW, " x", took),

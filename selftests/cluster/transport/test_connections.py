@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.cluster.transport.ssh import connector
 from selftests.cluster.transport.conftest import BASTION
@@ -60,7 +61,17 @@ def test_two_failed_handshakes_fail_the_rest_of_the_batch(site, handshake_failur
             f"{BASTION} is unreachable over SSH (127.0.0.1 port {site.bastion_port}, "
             in result.reason
         )
+        assert result.reason.shows != FindingCode.NO_CONNECTION
     assert raw.accepted == 2
+
+
+@pytest.mark.thorough
+def test_a_host_whose_sshd_hangs_past_a_command_timeout_is_not_taken_to_be_down(site):
+    site.replaced_by(RawServer([silent]))
+    client = site.client(connect=60)
+    (result,) = client.send([HostCommand(BASTION, "exit 0", 3)]).values()
+    assert result.reason.code == FindingCode.SSH_UNREACHABLE
+    assert result.reason.shows != FindingCode.NO_CONNECTION
 
 
 @pytest.mark.thorough

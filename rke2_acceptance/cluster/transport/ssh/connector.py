@@ -46,6 +46,7 @@ class HostConnector:
         backoff: The seconds between two attempts, or None for a host that nothing depends on.
         tcp_timeout: A shorter timeout for the TCP connection, if there is another route to try.
         is_guess: Whether discovery guessed the login, so that refusals must be limited.
+        has_stream: Whether the current attempt has opened its stream to the SSH port.
         host_key: The verified host key, once there has been a connection.
         failure: The cached reason why there is no connection.
     """
@@ -62,6 +63,7 @@ class HostConnector:
         self.backoff: float | None = None
         self.tcp_timeout: float | None = None
         self.is_guess = False
+        self.has_stream = False
         self.host_key: bytes | None = None
         self._lock = threading.Lock()
         self._attempt: Future[SshConnection] | None = None
@@ -130,7 +132,9 @@ class HostConnector:
             previous_error = self._last_error_message and f"before that: {self._last_error_message}"
             raise TransportError(
                 self.peer.build_connect_finding(
-                    f"timed out after {deadline.timeout:g} s", previous_error
+                    f"timed out after {deadline.timeout:g} s",
+                    previous_error,
+                    has_stream=self.has_stream,
                 )
             ) from None
         except TransportError as error:
@@ -219,4 +223,5 @@ class HostConnector:
                     raise
                 self._last_error_message = error.finding.observed
             finally:
+                self.has_stream = False
                 self._last_attempt_at = time.monotonic()

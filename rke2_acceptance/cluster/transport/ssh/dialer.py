@@ -111,7 +111,7 @@ def _exchange_keys(connection: SshConnection, known_hosts: KnownHosts, deadline:
         possible_causes = "" if finished else connection.close_reason
     raise ConnectFailedError(
         connection.build_unreachable_finding(
-            peer.build_connect_finding(reason, detail, possible_causes)
+            peer.build_connect_finding(reason, detail, possible_causes, has_stream=True)
         )
     )
 
@@ -200,6 +200,7 @@ class Dialer:
         # The steps above wait for other logins, which must not count against this host.
         deadline = Deadline(self._timeout)
         stream = self._open_stream(connector, Deadline(connector.tcp_timeout or self._timeout))
+        connector.has_stream = True
         return _establish_connection(
             stream,
             peer,

@@ -99,14 +99,18 @@ class Peer:
             may_be_effect=True,
         )
 
-    def build_connect_finding(self, reason: str, *details: str) -> Finding:
+    def build_connect_finding(
+        self, reason: str, *details: str, has_stream: bool = False
+    ) -> Finding:
         """Return the finding for a failed attempt to connect to this host."""
         port = "" if self.port == 22 else f" port {self.port}"
         finding = self.build_no_response_finding(
             f"{self.name} is unreachable over SSH ({self.address}{port}, {reason})", *details
         )
         if "connection refused" not in reason.lower():
-            return finding.copy_with(shows=FindingCode.NO_CONNECTION)
+            # A proxy command gives a stream whether or not the host accepts the connection.
+            was_accepted = has_stream and not self.proxy_command
+            return finding if was_accepted else finding.copy_with(shows=FindingCode.NO_CONNECTION)
         # A host that is down cannot refuse a connection.
         hint = f"check that sshd on {self.name} listens on port {self.port}, and the firewall"
         return finding.copy_with(hint=Diagnose(hint), shows=FindingCode.CONNECTION_REFUSED)

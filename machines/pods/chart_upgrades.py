@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
@@ -125,7 +126,7 @@ def _verify_repair_closes_roll(workstation: Workstation) -> None:
 def _verify_only_metadata_was_read(workstation: Workstation) -> None:
     """Require that each response about Helm's records in the evidence is a list of metadata.
 
-    A health run logs no body of a successful request, but the roll's gates log the same request's.
+    Health logs at most the size of a successful response, but the roll's gates log its body.
     """
     responses = [
         entry
@@ -134,6 +135,7 @@ def _verify_only_metadata_was_read(workstation: Workstation) -> None:
         for entry in json.loads(line).get("evidence", ())
         if "owner%3Dhelm" in entry.get("request", "") or "sh.helm" in entry.get("request", "")
         if entry["status"] == HTTPStatus.OK and entry["body"]
+        if not re.fullmatch(r"\[not kept: [\d,]+ bytes\]", entry["body"])
     ]
     unexpected = [
         entry["request"]

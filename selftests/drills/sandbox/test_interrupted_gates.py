@@ -140,7 +140,8 @@ def test_leftovers_of_a_long_disconnect_are_reported_and_removed_by_the_next_run
 @pytest.mark.extended
 def test_a_run_that_is_alive_keeps_its_objects(tmp_path):
     (tmp_path / "other").mkdir()
-    with start_lab(tmp_path) as (lab, runners):
+    # The first run's pods must outlive two other runs, however busy the machine is.
+    with start_lab(tmp_path, trial_lives=900) as (lab, runners):
         others = Runners(lab, tmp_path / "other")
         at = number_steps(runners)["make Pod web: done"]
         runners.begin(SELECTED, kill=Kill(GATE, at, "hold"))

@@ -10,7 +10,11 @@ from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium import connectivity
 from rke2_acceptance.components.cilium import hubble as hubble_checks
 from rke2_acceptance.components.cilium.connectivity import run_connectivity_test
-from rke2_acceptance.components.cilium.lan import CiliumLan, check_tunnel_in_use
+from rke2_acceptance.components.cilium.lan import (
+    CiliumLan,
+    check_tunnel_in_use,
+    list_tunnel_sources,
+)
 from rke2_acceptance.components.cilium.status import (
     check_agent_on_every_node,
     check_cilium_status,
@@ -60,7 +64,9 @@ def test_cilium_status_is_good_on_every_node(
     check_softly(check_cilium_status, status, registered, cluster)
     check_softly(check_agent_on_every_node, status, cluster)
     # E.5 tested the tunnel before the workers joined.
-    findings = check_tunnel_in_use(cilium_lan.tunnel(), cluster)
+    tunnel = cilium_lan.tunnel()
+    record("tunnel tested from", list_tunnel_sources(tunnel))
+    findings = check_tunnel_in_use(tunnel, cluster)
     record("remarks", [finding for finding in findings if get_level(finding) is Level.WARN])
     require_no_findings(findings)
 

@@ -279,6 +279,14 @@ def check_tunnel_in_use(
     return (Finding(f"the tunnel was not checked between all nodes: {brief}", level=Level.WARN),)
 
 
+def list_tunnel_sources(tunnel: tuple[int, LanConnectivity] | Unknown | None) -> list[str]:
+    """Return the nodes whose agents have reported their probes of the tunnel."""
+    if tunnel is None or isinstance(tunnel, Unknown):
+        return []
+    _, lan = tunnel
+    return [name for name, health in lan.agents.items() if not isinstance(health, Unknown)]
+
+
 def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Finding]:
     """Yield a finding for each node whose health endpoint fails other agents' probes."""
     failed: dict[str, dict[str, EndpointProbe]] = {}

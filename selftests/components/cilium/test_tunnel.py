@@ -50,7 +50,9 @@ def test_a_sample_of_the_agents_finds_any_blocked_node(blocked, monkeypatch):
         if blocked in {source, target}:
             world.probe(source, target, http={"status": "Connection timed out"})
 
-    findings = lan.check_tunnel_in_use(lan.CiliumLan(world.cluster, world).tunnel(), world.cluster)
+    tunnel = lan.CiliumLan(world.cluster, world).tunnel()
+    findings = lan.check_tunnel_in_use(tunnel, world.cluster)
 
     assert [finding.where for finding in findings] == ([blocked] if blocked else [])
     assert sum(isinstance(request, KubeExec) for request in world.sent) == 3
+    assert lan.list_tunnel_sources(tunnel) == list(NODES[::2])

@@ -15,7 +15,8 @@ pytestmark = pytest.mark.thorough
 def test_after_sigkill_the_node_restores_itself_and_the_next_run_reports_it(
     tmp_path, gate, first, distance
 ):
-    with lab_and_runners(tmp_path) as (lab, runners):
+    # These are the runbook's limits. A busy machine can stall the lab for longer than its own.
+    with lab_and_runners(tmp_path, outage_longest=10.0, outage_window=15.0) as (lab, runners):
         killed = ""
         for at in count(first or FAULT_STEPS[gate], distance):
             ended = drill(runners, Kill(gate, at))

@@ -1,5 +1,6 @@
 """Tests that connecting and reconnecting are rate-limited and end within their timeouts."""
 
+import errno
 import re
 from unittest.mock import Mock
 
@@ -61,13 +62,21 @@ def test_two_failed_handshakes_fail_the_rest_of_the_batch(site, handshake_failur
             f"{BASTION} is unreachable over SSH (127.0.0.1 port {site.bastion_port}, "
             in result.reason
         )
-        assert result.reason.shows != FindingCode.NO_CONNECTION
     assert raw.accepted == 2
 
 
+def test_a_host_that_resets_the_connection_at_once_is_not_taken_to_be_down(site, monkeypatch):
+    error = ConnectionResetError(errno.ECONNRESET, "Connection reset by peer")
+    monkeypatch.setattr("socket.create_connection", Mock(side_effect=error))
+    (result,) = site.client().send([HostCommand(BASTION, "exit 0", 30)]).values()
+    assert "Connection reset by peer" in result.reason
+    assert result.reason.shows != FindingCode.NO_CONNECTION
+
+
 @pytest.mark.thorough
-def test_a_host_whose_sshd_hangs_past_a_command_timeout_is_not_taken_to_be_down(site):
-    site.replaced_by(RawServer([silent]))
+@pytest.mark.parametrize("failure", ["silent", "closed"])
+def test_a_host_whose_sshd_is_broken_is_not_taken_to_be_down(site, failure):
+    site.replaced_by(RawServer([HANDSHAKE_FAILURES[failure]]))
     client = site.client(connect=60)
     (result,) = client.send([HostCommand(BASTION, "exit 0", 3)]).values()
     assert result.reason.code == FindingCode.SSH_UNREACHABLE

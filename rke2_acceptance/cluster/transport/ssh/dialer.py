@@ -239,7 +239,10 @@ def _open_socket(peer: Peer, deadline: Deadline) -> socket.socket:
             peer.build_connect_finding(f"timed out after {deadline.timeout:g} s")
         ) from None
     except OSError as error:
-        raise ConnectFailedError(peer.build_connect_finding(str(error.strerror))) from None
+        # A host can accept and reset the connection before `connect` returns.
+        was_reset = isinstance(error, ConnectionResetError)
+        finding = peer.build_connect_finding(str(error.strerror), has_stream=was_reset)
+        raise ConnectFailedError(finding) from None
     stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return stream
 

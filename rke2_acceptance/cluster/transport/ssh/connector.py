@@ -46,7 +46,7 @@ class HostConnector:
         backoff: The seconds between two attempts, or None for a host that nothing depends on.
         tcp_timeout: A shorter timeout for the TCP connection, if there is another route to try.
         is_guess: Whether discovery guessed the login, so that refusals must be limited.
-        has_stream: Whether the current attempt has opened its stream to the SSH port.
+        has_stream: Whether the latest attempt, or its retry, has opened a stream to the SSH port.
         host_key: The verified host key, once there has been a connection.
         failure: The cached reason why there is no connection.
     """
@@ -118,6 +118,7 @@ class HostConnector:
             if self.failure is not None:
                 raise self.failure.copy()
             if (attempt := self._attempt) is None:
+                self.has_stream = False
                 attempt = self._attempt = Future()
                 # An executor is avoided because its threads would block the interpreter's exit.
                 threading.Thread(target=self._connect, args=(attempt,), daemon=True).start()
@@ -223,5 +224,4 @@ class HostConnector:
                     raise
                 self._last_error_message = error.finding.observed
             finally:
-                self.has_stream = False
                 self._last_attempt_at = time.monotonic()

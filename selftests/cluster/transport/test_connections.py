@@ -74,10 +74,10 @@ def test_a_host_that_resets_the_connection_at_once_is_not_taken_to_be_down(site,
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("failure", ["silent", "closed"])
-def test_a_host_whose_sshd_is_broken_is_not_taken_to_be_down(site, failure):
+@pytest.mark.parametrize(("failure", "backoff"), [("silent", 0.1), ("closed", 0.1), ("closed", 60)])
+def test_a_host_whose_sshd_is_broken_is_not_taken_to_be_down(site, failure, backoff):
     site.replaced_by(RawServer([HANDSHAKE_FAILURES[failure]]))
-    client = site.client(connect=60)
+    client = site.client(connect=60, reconnect_backoff=backoff)
     (result,) = client.send([HostCommand(BASTION, "exit 0", 3)]).values()
     assert result.reason.code == FindingCode.SSH_UNREACHABLE
     assert result.reason.shows != FindingCode.NO_CONNECTION
@@ -189,6 +189,27 @@ def test_a_peer_that_dies_while_idle_is_detected(site):
     relay.thaw()
     assert isinstance(site.run_command(client, "exit 1", BASTION), CommandResult)
     assert client.bastion.connections == 2
+
+
+@pytest.mark.thorough
+def test_an_idle_node_that_dies_behind_a_live_bastion_is_detected(site):
+    relay = Relay(site.cp01.port).start()
+    site.bastion.forwards["10.72.0.21", 22] = relay.port
+    client = site.logged_in_client(connect=3)
+    connection = client.bastion.get_host("rke-cp01").connector.current_connection
+    relay.freeze()
+    connection.join(60)
+    relay.stop()
+    assert "no keepalive reply for 3 s" in connection.close_reason
+
+
+@pytest.mark.parametrize("closed_host", [BASTION, "rke-cp01"])
+def test_a_closed_connection_wakes_its_reader_before_the_next_keepalive(site, closed_host):
+    client = site.logged_in_client(connect=3600)
+    connection = client.bastion.get_host("rke-cp01").connector.current_connection
+    client.bastion.get_host(closed_host).connector.current_connection.close()
+    connection.join(60)
+    assert not connection.is_alive()
 
 
 @pytest.mark.thorough

@@ -128,7 +128,13 @@ class KeepaliveTransport(paramiko.Transport):
 
         paramiko's own keepalive requests no reply, so it never detects a dead peer.
         """
-        self.packetizer.set_keepalive(self.keepalive_timeout / 3, self._on_keepalive_due)
+        interval = self.keepalive_timeout / 3
+        self.packetizer.set_keepalive(interval, self._on_keepalive_due)
+        if isinstance(self.sock, Channel):
+            # paramiko's reader wakes ten times a second to see whether its socket was closed, which
+            # is costly with a hundred nodes. Closing a channel wakes the reader anyway, so it only
+            # has to wake in time for the next keepalive.
+            self.sock.settimeout(interval / 4)
 
     def send_keepalive(self) -> threading.Event:
         """Send a keepalive, and return an event that is set when the reply arrives.

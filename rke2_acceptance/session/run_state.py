@@ -168,10 +168,10 @@ class RunState:
 
     def find_skippable_step(self, phase: Step) -> tuple[Step, str] | None:
         """Return an earlier phase for which this one need not wait, and the deviation to log."""
-        if phase in self.graph.procedure.declared_steps:
-            return None
         return self.graph.rules.find_skippable_step(
-            phase, is_adopted=self.gate_statuses.is_adopted, verdict_keys=self.effective_verdicts
+            phase,
+            is_adopted=lambda: self.gate_statuses.is_adopted,
+            has_verdict=lambda key: key in self.get_verdicts([key]),
         )
 
     @property

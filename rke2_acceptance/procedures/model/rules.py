@@ -130,9 +130,12 @@ class Rules:
         return []
 
     def find_skippable_step(
-        self, step: Step, *, is_adopted: bool, verdict_keys: Container[str]
+        self, step: Step, *, is_adopted: Callable[[], bool], has_verdict: Callable[[str], bool]
     ) -> tuple[Step, str] | None:
-        """Return an earlier step for which this one need not wait now, and the deviation to log."""
+        """Return an earlier step for which this one need not wait now, and the deviation to log.
+
+        This is asked for every gate on every node, so the log is searched only on demand.
+        """
         return None
 
     def is_only_for_its_run(self, gate: Gate) -> bool:

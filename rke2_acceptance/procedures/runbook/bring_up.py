@@ -184,10 +184,10 @@ class _BringUpRules(Rules):
         ]
 
     def find_skippable_step(
-        self, step: Step, *, is_adopted: bool, verdict_keys: Container[str]
+        self, step: Step, *, is_adopted: Callable[[], bool], has_verdict: Callable[[str], bool]
     ) -> tuple[Step, str] | None:
         """Let an adopted cluster check Ceph without waiting for a drain or a reboot."""
-        if step is Phase.F and is_adopted and "W-1" not in verdict_keys:
+        if step is Phase.F and not has_verdict("W-1") and is_adopted():
             return Phase.W, "phase F runs before W: the worker drills have not run yet"
         return None
 

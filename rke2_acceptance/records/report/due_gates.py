@@ -247,7 +247,9 @@ def _find_phase_in_progress(runs: Sequence[DueRun], graph: TaskGraph, log: LogSt
     ]
     for run in (run for run in runs if run.continues_phase):
         skippable = graph.rules.find_skippable_step(
-            run.phase, is_adopted=evaluator.is_adopted, verdict_keys=log.current.records
+            run.phase,
+            is_adopted=lambda: evaluator.is_adopted,
+            has_verdict=lambda key: key in log.current.records,
         )
         ignored = {run.phase, skippable[0]} if skippable else {run.phase}
         prerequisites = graph.get_transitive_prerequisites(run.statuses[0].gate.id)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import tempfile
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 import yaml
@@ -18,7 +19,7 @@ _MAX_RATIO: Final = 12.0
 _START: Final = (1, 1)
 """The gates and nodes of a run that costs nothing but its start."""
 _CASES: Final = {"gates": ((30, 4), (300, 4)), "nodes": ((30, 4), (30, 40))}
-_ROUNDS_OF_SMALL_RUNS: Final = 3
+_ROUNDS: Final = 3
 
 # The lab runs in a child process, whose CPU time is not the suite's.
 _MAIN: Final = """
@@ -32,12 +33,10 @@ exit(cli.main())
 def main() -> int:
     """Print the CPU times, and return 1 if they grow faster than the work."""
     argparse.ArgumentParser(prog="python -m bench.own_gates", description=__doc__).parse_args()
-    # The ratios are most sensitive to the small runs, and load can only raise their times.
-    small_sizes = dict.fromkeys([_START, *(small for small, _ in _CASES.values())])
-    seconds = {
-        size: min(_measure(*size) for _ in range(_ROUNDS_OF_SMALL_RUNS)) for size in small_sizes
-    }
-    seconds |= {large: _measure(*large) for _, large in _CASES.values()}
+    sizes = dict.fromkeys([_START, *(size for case in _CASES.values() for size in case)])
+    # The sizes take turns, so that a change in the machine's speed affects them alike.
+    rounds = [{size: _measure(*size) for size in sizes} for _ in range(_ROUNDS)]
+    seconds = {size: median(times[size] for times in rounds) for size in sizes}
     rows = [(*size, f"{cpu:.2f} s") for size, cpu in seconds.items()]
     print(format_markdown_table(["Gates", "Nodes", "CPU time"], rows))
     missed_goals = []

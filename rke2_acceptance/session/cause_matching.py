@@ -106,10 +106,6 @@ def _find_cause(causes: Causes, finding: Finding, names: Iterable[str]) -> Findi
     if not finding.may_be_effect:
         # The measurement may have met the very same fault, which is then reported once.
         present = [cause for cause in present if finding.cause and cause.cause == finding.cause]
-    if finding.shows.startswith(Cause.POD_DOWN):
-        # On a Ready node, a pod's state comes from the kubelet, whether or not SSH works.
-        ssh_faults = {Cause.UNREACHABLE.on(name) for name in causes.ready_nodes}
-        present = [cause for cause in present if causes.list_chain(cause)[-1].id not in ssh_faults]
     return next(iter(present), None)
 
 

@@ -8,17 +8,14 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.operations.health.examination.gate_causes import Causes
 from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
 from rke2_acceptance.procedures.runbook.tables.phase_f import F1_GATES
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import CardStatus, build_problem_cards
 from rke2_acceptance.records.report.layout import format_cards
-from rke2_acceptance.session.cause_matching import match_causes
 from rke2_acceptance.session.records import serialize_findings
 from selftests import passed
-from selftests.components.world import wetopi
 from selftests.operations.health.harness import reply
 from selftests.records.report import test_gate_causes
 from selftests.records.report.test_gate_causes import (
@@ -238,14 +235,21 @@ def test_a_failure_hides_no_missing_login_in_the_same_gate(run_gates):
     assert "argocd login" in get_text(cards[1])
 
 
-def test_broken_ssh_does_not_explain_a_crashing_pod_on_a_ready_node():
-    unreachable = Finding("is unreachable", where=WORKER, code=Cause.UNREACHABLE)
-    crash = Finding("crashes", where=WORKER, may_be_effect=True, shows=Cause.POD_DOWN.on("agent"))
-    causes = Causes(ready_nodes={WORKER})
-    causes.add(unreachable)
-    arguments = (wetopi(), get_gate("D2.agents").symptom_of, [crash], lambda: causes)
-    match = match_causes(*arguments, is_inconclusive=False)
-    assert match.unexplained == [crash]
-    assert match.causes == [unreachable]
-    causes.ready_nodes.clear()
-    assert not match_causes(*arguments, is_inconclusive=False).unexplained
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("ssh_fault", "other_fault", "headline"),
+    [
+        ("ssh-silent", "cni-crash-loop", "Cilium agent is not Ready"),
+        ("ssh-silent", "tunnel-blocked", "the tunnel does not reach"),
+        ("host-unreachable", "cni-crash-loop", f"{WORKER} is unreachable"),
+    ],
+)
+def test_only_a_host_that_accepts_no_connection_explains_the_faults_of_a_reporting_node(
+    tmp_path, ssh_fault, other_fault, headline
+):
+    scenario = tmp_path / "faults.yaml"
+    scenario.write_text(f"name: x\nfaults: [{ssh_fault}: {WORKER}, {other_fault}: {WORKER}]\n")
+    run = replay(passed.pass_all_before(tmp_path, Phase.W), scenario, "", "--gate=D2.status")
+    headlines = [line for line in run.console.splitlines() if line.startswith("STOP")]
+    assert len(headlines) == 1, run.console
+    assert headline in headlines[0]

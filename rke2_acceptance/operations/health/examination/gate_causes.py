@@ -81,12 +81,10 @@ class Causes:
     Attributes:
         by_name: The faults. Each is also listed under its id.
         absent_nodes: The names of the nodes on which RKE2 is not installed.
-        ready_nodes: The names of the nodes that the API reports as Ready, unless they may be down.
     """
 
     by_name: dict[str, Finding] = field(default_factory=dict)
     absent_nodes: set[str] = field(default_factory=set)
-    ready_nodes: set[str] = field(default_factory=set)
 
     def add(self, finding: Finding, *names: str, symptom_of: Sequence[str] = ()) -> None:
         """Add a fault under these names, as a symptom of the first listed cause that is present."""
@@ -142,7 +140,6 @@ def query_causes(
     )
     causes = Causes()
     if isinstance(registered, NodeList):
-        causes.ready_nodes = {item.name for item in registered.nodes if item.ready_status == "True"}
         silent = _list_silent_workers(cluster, registered, nodes)
         hosts = [*hosts, *(yield [_query_host(ctx, node) for node in silent])]
     if isinstance(gateway_fault, Finding):
@@ -242,12 +239,10 @@ def _add_rke2_cause(
     names = [cause.on(name) for cause in (Cause.RKE2_DOWN, Cause.API_DOWN, Cause.QUERY_FAILS)]
     if isinstance(host.rke2, Unknown):
         reason = split_into_findings(host.rke2.reason)[0]
-        if reason.shows == FindingCode.NO_CONNECTION:
-            # A Node stays Ready for most of a minute after its host has gone down.
-            causes.ready_nodes.discard(name)
-        # A host that refuses the connection is up. If its kubelet reports, only SSH is broken.
         is_reporting = node_object is not None and node_object.ready_status != "Unknown"
-        is_alive = is_reporting and reason.shows == FindingCode.CONNECTION_REFUSED
+        # If the kubelet reports, only SSH is broken. The host must also have answered, if only with
+        # a refusal, because a Node stays Ready for most of a minute after its host has gone down.
+        is_alive = is_reporting and reason.shows != FindingCode.NO_CONNECTION
         if reason.code == FindingCode.SSH_UNREACHABLE and reason.where == name and not is_alive:
             finding = reason.copy_with(code=Cause.UNREACHABLE)
             causes.add(finding, *names, Cause.KEEPALIVED_DOWN.on(name))

@@ -59,6 +59,7 @@ def test_phase_d2_fails_if_a_pod_on_a_new_worker_has_no_endpoint(tmp_path):
     # Phase E has passed, and E.6 needs no run of its own, because phase D2 repeats it.
     progress = status(tmp_path)
     assert "due   phase D2: " in progress
+    assert "later phase E (only E.6), W" in progress
     assert "next: pytest -m gate_d2 " in progress
     endpoints = {"kind": "CiliumEndpoint", "namespace": "kube-system", "delete": True}
     endpoints["labels"] = {"k8s-app": "hubble-relay"}

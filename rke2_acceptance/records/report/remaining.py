@@ -85,9 +85,16 @@ def _format_open_phases(
         if not all(status.gate.drill and status.counts_as_done for status in run.statuses):
             by_phase.setdefault(run.phase, [status.gate.id for status in run.statuses])
     phases = list(by_phase)
-    # No command can be advised for these phases, so they keep their place in the runbook.
+    # These phases have no command of their own. Each keeps its place in the runbook, unless the
+    # command of a later phase repeats its open gates.
     for phase in (phase for phase in open_ids if phase not in by_phase):
-        following = (index for index, other in enumerate(phases) if other.position > phase.position)
+        repeating = (
+            other
+            for other in by_phase
+            if set(open_ids[phase]).issubset(log.rules.repeated_gates.get(other, ()))
+        )
+        position = next(repeating, phase).position
+        following = (index for index, other in enumerate(phases) if other.position > position)
         phases.insert(next(following, len(phases)), phase)
     by_phase |= open_ids
     if phases:

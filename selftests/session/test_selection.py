@@ -65,8 +65,10 @@ def test_nothing_selected_is_exit_5():
 
 
 def test_the_environment_can_name_the_inventory(tmp_path):
+    # In a directory without tests, plain pytest selects the built-in gates.
     result = suite("--plan", "--gate=B.1", cwd=tmp_path, RKE2_INVENTORY=WETOPI)
-    assert result.status in {4, 5}
+    assert result.status == 0
+    assert "B.1" in result.text
     result = suite("--plan", "--gate=B.1", RKE2_INVENTORY=WETOPI)
     assert result.status == 0
     assert "$RKE2_INVENTORY" in result.text

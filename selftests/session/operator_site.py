@@ -22,7 +22,14 @@ from selftests.session.suite import begin
 _COMMAND = re.compile(r"(?m)(?<![\w/.`-])(?:pytest|rke2-acceptance) ((?:-|'-).*)$")
 _PIN = re.compile(r"set\s+`([\w-]+):\s+(\S+)`")
 _MAX_STEPS = 25
-_RESPONSE_SECONDS = 60.0
+_LIMITS = {
+    "command": 60.0,
+    "kubectl": 60.0,
+    # Each sample costs the lab a TLS handshake. On a busy machine, more of them would pile up and
+    # delay a drill's commands.
+    "sampler_interval": 0.6,
+    "sampler_request": 6.0,
+}
 _STATEMENTS = {
     "F1.a": "192.168.96.31 is allocated to wetopi-natgw01",
     "F1.b": "the Ceph team owns the return route to 10.72.0.0/23",
@@ -53,7 +60,7 @@ class Site:
         self.lab = Lab(LabSettings(self.directory / "ana", nodes=self.node_count, phase=Phase.G))
         self.lab.share_log_holder()
         self._install_cilium()
-        self.lab.world.limits |= dict.fromkeys(("command", "kubectl"), _RESPONSE_SECONDS)
+        self.lab.world.limits |= _LIMITS
         self._inventory = self._wait_for(self.lab.start())
         self._edit_pins({})
         try:

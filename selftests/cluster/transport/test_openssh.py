@@ -48,6 +48,8 @@ class Sshd:
             f"PidFile none\nStrictModes no\nUsePAM no\nPasswordAuthentication no\n"
             f"KbdInteractiveAuthentication no\nMaxAuthTries 2\nPermitRootLogin yes\n"
             f"HostCertificate {folder}/host_key-cert.pub\nTrustedUserCAKeys {folder}/authority\n"
+            # The user's own .bashrc would otherwise run before every command, and may be slow.
+            f"SetEnv HOME={folder}\n"
             f"LogLevel VERBOSE\nPermitOpen 127.0.0.1:*\n{settings}"
         )
         site.known_hosts.write_text(known_hosts_line(f"[127.0.0.1]:{self.port}", host_key))

@@ -148,7 +148,12 @@ def test_f6_accepts_no_obstacle_and_stops_at_a_blocked_port(tmp_path):
 def test_the_option_reaches_a_drill_outside_f6(tmp_path):
     reports = pass_all_before(tmp_path / "run", Phase.W)
     scenario = tmp_path / "scenario.yaml"
-    scenario.write_text("name: an obstacle\nfaults: [longhorn-degraded]\n")
+    # On a busy machine, a lab that falls behind the samples would look like an outage of the API.
+    scenario.write_text(
+        "name: an obstacle\nfaults:\n- longhorn-degraded\n"
+        "- limit: {name: sampler_interval, value: 0.6}\n"
+        "- limit: {name: sampler_request, value: 20}\n"
+    )
     options = ("--lab", f"--reports={reports}", f"--scenario={scenario}", "--authorize=ada")
     result = suite(*options, "--gate=W-1", "--accept=next.quorum: no")
     assert "a drill cannot accept `next.quorum`" in result.text

@@ -134,7 +134,7 @@ class Rules:
     ) -> tuple[Step, str] | None:
         """Return an earlier step for which this one need not wait now, and the deviation to log.
 
-        This is asked for every gate on every node, so the log is searched only on demand.
+        This method runs for every gate on every node. The callbacks avoid needless log searches.
         """
         return None
 

@@ -85,7 +85,7 @@ def _format_open_phases(
         if not all(status.gate.drill and status.counts_as_done for status in run.statuses):
             by_phase.setdefault(run.phase, [status.gate.id for status in run.statuses])
     phases = list(by_phase)
-    # These phases have no command of their own. Each keeps its place in the runbook, unless the
+    # No command is advised for these phases. Each keeps its place in the runbook, unless the
     # command of a later phase repeats its open gates.
     for phase in (phase for phase in open_ids if phase not in by_phase):
         repeating = (

@@ -237,19 +237,21 @@ def test_a_failure_hides_no_missing_login_in_the_same_gate(run_gates):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("ssh_fault", "other_fault", "headline"),
+    ("gate_id", "ssh_fault", "other_fault", "headline"),
     [
-        ("ssh-silent", "cni-crash-loop", "Cilium agent is not Ready"),
-        ("ssh-silent", "tunnel-blocked", "the tunnel does not reach"),
-        ("host-unreachable", "cni-crash-loop", f"{WORKER} is unreachable"),
+        ("D2.agents", "ssh-silent", "cni-crash-loop", "Cilium agent is not Ready"),
+        ("D2.status", "ssh-silent", "cni-crash-loop", "Cilium agent is not Ready"),
+        ("D2.status", "ssh-silent", "tunnel-blocked", "the tunnel does not reach"),
+        ("D2.agents", "host-unreachable", "cni-crash-loop", f"{WORKER} is unreachable"),
+        ("D2.status", "host-unreachable", "cni-crash-loop", f"{WORKER} is unreachable"),
     ],
 )
 def test_only_a_host_that_accepts_no_connection_explains_the_faults_of_a_reporting_node(
-    tmp_path, ssh_fault, other_fault, headline
+    tmp_path, gate_id, ssh_fault, other_fault, headline
 ):
     scenario = tmp_path / "faults.yaml"
     scenario.write_text(f"name: x\nfaults: [{ssh_fault}: {WORKER}, {other_fault}: {WORKER}]\n")
-    run = replay(passed.pass_all_before(tmp_path, Phase.W), scenario, "", "--gate=D2.status")
+    run = replay(passed.pass_all_before(tmp_path, Phase.W), scenario, "", f"--gate={gate_id}")
     headlines = [line for line in run.console.splitlines() if line.startswith("STOP")]
     assert len(headlines) == 1, run.console
     assert headline in headlines[0]

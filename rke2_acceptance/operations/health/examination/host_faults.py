@@ -42,6 +42,7 @@ def query_gateway_fault(ctx: Context, gateway: Gateway) -> Query[Finding | None]
     if require_executed(ping).rc == 0:
         return None
     reason = split_into_findings(result.reason)[0]
+    # The gateway has no kubelet that could show it to be up after its connection was lost or hung.
     is_up = reason.shows == FindingCode.CONNECTION_REFUSED
     if reason.code != FindingCode.SSH_UNREACHABLE or reason.where != gateway.name or is_up:
         return None

@@ -12,6 +12,7 @@ from rke2_acceptance.records.applylog.state.done_progress import compute_done_pr
 from rke2_acceptance.records.report import layout
 from rke2_acceptance.records.report.advice import (
     advise_on_run,
+    get_advice,
     list_open_problems,
 )
 from rke2_acceptance.records.report.drill_advice import needs_escalation
@@ -97,6 +98,11 @@ def _format_open_phases(
         following = (index for index, other in enumerate(phases) if other.position > position)
         phases.insert(next(following, len(phases)), phase)
     by_phase |= open_ids
+    # The advice puts the repair of a failing gate before the runbook's order.
+    failing = {record.gate for record in list_open_problems(statuses, log)}
+    if failing and (advice := get_advice(statuses, log)):
+        advised = failing.intersection(advice.gate_ids)
+        phases.sort(key=lambda phase: advised.isdisjoint(by_phase[phase]))
     if phases:
         yield from layout.wrap_text(
             "due   ", f"phase {phases[0].value}: {_join_ids(by_phase[phases[0]])}"

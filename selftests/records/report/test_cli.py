@@ -92,6 +92,23 @@ def test_a_phase_with_a_deferred_gate_says_so_and_comes_up_again():
     assert "F6, 0 (only 0.8), E" in later
 
 
+@pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
+def test_the_phase_of_a_failing_gate_is_due_before_an_earlier_phase(verdict):
+    story = LogBuilder()
+    story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
+    story.bind()
+    for gate in gates.GATES:
+        if gate.phase.position <= gates.Phase.W.position and gate.id != "0.1":
+            for key in list_record_keys(gate):
+                story.decide(key, get_passing_verdict(gate))
+    story.decide("F0.plan", verdict)
+    statuses = list_gate_statuses(story.log)
+    progress = "\n".join(format_phase_progress(story.log, statuses))
+    assert advice.get_next_step(statuses, story.log) == "pytest --gate=F0.plan"
+    assert "due   phase F: F0.plan" in progress
+    assert "0 (only 0.1" in progress
+
+
 @pytest.mark.parametrize(
     ("verdict", "is_kept"), [(Verdict.PASS, True), (Verdict.BLOCKED, True), (Verdict.FAIL, False)]
 )

@@ -125,7 +125,10 @@ class TofuPlans(Observer):
         if files.is_file_missing(require_executed(digest_result)):
             message = f"there is no saved plan {tofu.plan}"
             details = [f"{path}: No such file or directory"]
-            hint = f"make the plan as the runbook says, with `-out={tofu.plan}`"
+            hint = (
+                f"make the plan as the runbook says, with `-out={tofu.plan}`; "
+                "if you have already applied it, put that file back"
+            )
             raise InconclusiveError(Finding(message, where=host, details=details, hint=Fix(hint)))
         sha256 = parse_stdout(require_success(digest_result), files.parse_sha256sum)
         if require_executed(show).rc != 0:

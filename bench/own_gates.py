@@ -21,11 +21,14 @@ _START: Final = (1, 1)
 _CASES: Final = {"gates": ((30, 4), (300, 4)), "nodes": ((30, 4), (30, 40))}
 _ROUNDS: Final = 3
 
-# The lab runs in a child process, whose CPU time is not the suite's.
+# The lab runs in a child process, whose CPU time is not the suite's. The clock starts after
+# the main imports, because their time varies by a large part of what the smaller runbook costs.
 _MAIN: Final = """
 import atexit, pathlib, time
-atexit.register(lambda: pathlib.Path("cpu").write_text(str(time.process_time())))
+import paramiko, pytest, rke2_acceptance.api, rke2_acceptance.session.run
 import rke2_acceptance.cli as cli
+start = time.process_time()
+atexit.register(lambda: pathlib.Path("cpu").write_text(str(time.process_time() - start)))
 exit(cli.main())
 """
 

@@ -25,9 +25,11 @@ def prepare_fixtures(run: RunState, phase: Step) -> None:
     hosts = []
     names: set[str] = set()
     for task in run.graph.tasks:
+        if task.key not in keys or task.gate.needs_authorization:
+            continue
         test = GATE_TESTS.get(task.gate.id)
         code = getattr(test and inspect.unwrap(test), "__code__", None)
-        if code is None or task.key not in keys or task.gate.needs_authorization:
+        if code is None:
             continue
         # A built-in gate would reuse a failed login, which is right only for a host of the batch.
         may_log_in = task.gate.is_declared or task.gate.queries

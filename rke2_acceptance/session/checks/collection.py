@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 from difflib import get_close_matches
+from functools import lru_cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -329,13 +330,19 @@ def _treats_all_tests_as_checks(config: pytest.Config) -> bool:
 
 def find_usage_error(item: pytest.Item) -> str | None:
     """Return the message for a misspelt marker or an invalid host selection, or None."""
-    registered = {re.split(r"[:(]", line)[0].strip() for line in item.config.getini("markers")}
+    registered = _parse_marker_names(tuple(item.config.getini("markers")))
     for name in {marker.name for marker in item.iter_markers()} - registered:
         # Unknown markers are allowed, but a misspelt `drill` would run without authorization.
         for similar in get_close_matches(name, ("nodes", "drill", "destructive"), cutoff=0.85):
             return f"there is no marker {name!r}; did you mean {similar!r}?"
     definition = item.nodeid.removesuffix(item.name) + getattr(item, "originalname", item.name)
     return item.config.stash.get(_USAGE_ERRORS, {}).get(definition)
+
+
+@lru_cache(maxsize=1)
+def _parse_marker_names(lines: tuple[str, ...]) -> frozenset[str]:
+    """Return the names of the registered markers, of which each phase adds one."""
+    return frozenset(re.split(r"[:(]", line)[0].strip() for line in lines)
 
 
 def _build_gate_for_check(item: pytest.Item) -> Gate:

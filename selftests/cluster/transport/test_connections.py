@@ -2,13 +2,16 @@
 
 import errno
 import re
+import time
 from unittest.mock import Mock
 
 import pytest
+from paramiko.common import cMSG_IGNORE
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.cluster.transport.ssh import connector
+from rke2_acceptance.cluster.transport.ssh.channel import build_ssh_message
 from selftests.cluster.transport.conftest import BASTION
 from selftests.cluster.transport.hosts import FORBIDDEN, refusing
 from selftests.cluster.transport.kube_api import assert_no_response
@@ -201,6 +204,18 @@ def test_an_idle_node_that_dies_behind_a_live_bastion_is_detected(site):
     connection.join(60)
     relay.stop()
     assert "no keepalive reply for 3 s" in connection.close_reason
+
+
+@pytest.mark.thorough
+def test_a_bastion_is_not_given_up_before_it_was_sent_a_keepalive(site):
+    client = site.logged_in_client(BASTION, connect=3)
+    connection = client.bastion.get_host(BASTION).connector.current_connection
+    # Like the traffic to a dead node, these messages get no reply and postpone the keepalive.
+    for _ in range(30):
+        connection.send(build_ssh_message(cMSG_IGNORE, ""))
+        time.sleep(0.1)
+    connection.join(2)
+    assert connection.is_active(), connection.close_reason
 
 
 @pytest.mark.parametrize("closed_host", [BASTION, "rke-cp01"])

@@ -151,7 +151,10 @@ class KeepaliveTransport(paramiko.Transport):
 
     def _on_keepalive_due(self) -> None:
         """Send the next keepalive, or end the connection if the peer has timed out."""
-        if time.monotonic() - self.last_received_at > self.keepalive_timeout:
+        # Every write postpones the keepalive. A bastion that only forwards data to a dead node can
+        # therefore be silent for long without having been asked for a reply.
+        is_silent = time.monotonic() - self.last_received_at > self.keepalive_timeout
+        if is_silent and self._pending_keepalives:
             raise paramiko.SSHException(f"no keepalive reply for {self.keepalive_timeout:g} s")
         self.send_keepalive()
 

@@ -9,7 +9,6 @@ import sys
 
 from machines import (
     acceptance,
-    cgroups,
     dirs,
     faults,
     lab,
@@ -200,12 +199,7 @@ def _handle_exec(options: argparse.Namespace) -> int:
 def _handle_run(options: argparse.Namespace) -> int:
     """Replace this process with the given command, run in the workstation's network."""
     require_root()
-    command = [
-        *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
-        *_parse_command(options.command),
-    ]
-    cgroups.join_cgroups("controller")
-    return _replace_process(command)
+    return _replace_process([*network.build_workstation_prefix(), *_parse_command(options.command)])
 
 
 def _select_units(directory: str | None) -> None:

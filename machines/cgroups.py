@@ -8,15 +8,20 @@ from __future__ import annotations
 
 import errno
 import os
+import shlex
 import signal
 import time
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from machines.errors import LabError
 
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
 _ROOT_CGROUP: Final = "rke2-acceptance"
 _CGROUP_MOUNT: Final = Path("/sys/fs/cgroup")
+_OWN_CGROUPS_FILE: Final = Path("/proc/self/cgroup")
 _KILL_TIMEOUT_SECONDS: Final = 15.0
 _RESOURCE_CONTROLLERS: Final = (
     *("blkio", "cpu", "cpuacct", "cpuset"),
@@ -68,7 +73,7 @@ def create_resource_cgroups(unit: str, *, for_kubelet: bool) -> tuple[Path, ...]
     """
     wanted = _RESOURCE_CONTROLLERS if for_kubelet else ("cpu",)
     groups = []
-    for line in Path("/proc/self/cgroup").read_text().splitlines():
+    for line in _OWN_CGROUPS_FILE.read_text().splitlines():
         _, controllers, current = line.split(":", 2)
         if controllers.partition(",")[0] not in wanted:
             continue
@@ -85,17 +90,29 @@ def create_resource_cgroups(unit: str, *, for_kubelet: bool) -> tuple[Path, ...]
     return tuple(groups)
 
 
+def build_join_script(groups: Iterable[Path]) -> str:
+    """Return the shell commands that move the shell, and so its future children, into cgroups."""
+    return " && ".join(f"echo $$ > {shlex.quote(str(group / 'cgroup.procs'))}" for group in groups)
+
+
+def build_priority_prefix(unit: str) -> list[str]:
+    """Return the command prefix that runs a program in `unit`, where no machine can starve it.
+
+    Outside the lab's cgroups, a program gets a ninth of the CPUs while the machines are busy. The
+    requests of a drill's sampler would then time out, although the API answers them.
+    """
+    cpu_groups = create_resource_cgroups(unit, for_kubelet=False)
+    for group in cpu_groups:
+        (group / "cpu.shares").write_text(f"{_CPU_SHARES}\n")
+    script = build_join_script([*create_cgroups(unit), *cpu_groups])
+    return ["sh", "-c", f'{script} && exec "$@"', "sh"]
+
+
 def remove_resource_cgroups() -> None:
     """Remove the groups that `create_resource_cgroups` made in any process, once they are empty."""
     for controller in _RESOURCE_CONTROLLERS:
         for group in list((_CGROUP_MOUNT / controller).rglob(_ROOT_CGROUP)):
             _remove_cgroup(group)
-
-
-def join_cgroups(unit: str) -> None:
-    """Move this process, and thereby its future children, into the cgroups of `unit`."""
-    for group in create_cgroups(unit):
-        (group / "cgroup.procs").write_text(f"{os.getpid()}\n")
 
 
 def list_pids(unit: str = "") -> set[int]:

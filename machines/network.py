@@ -83,6 +83,16 @@ def build_nsenter_prefix(namespace: str) -> list[str]:
     return ["nsenter", f"--net=/proc/{get_namespace_pid(namespace)}/ns/net", "--"]
 
 
+def build_workstation_prefix() -> list[str]:
+    """Return the command prefix that gives a program the workstation's network and CPU time.
+
+    Raises:
+        LabError: The lab is not up.
+    """
+    nsenter = build_nsenter_prefix(WORKSTATION_NAMESPACE)
+    return [*cgroups.build_priority_prefix(WORKSTATION_NAMESPACE), *nsenter]
+
+
 def get_namespace_pid(namespace: str) -> int:
     """Return the pid of the process that holds the namespace.
 
@@ -98,7 +108,7 @@ def get_namespace_pid(namespace: str) -> int:
 def _start_namespace_process(namespace: str) -> int:
     """Start a sleeping process in a new network namespace and return its pid."""
     groups = cgroups.create_cgroups(f"{namespace}-namespace")
-    join_cgroups = " && ".join(f"echo $$ > {group}/cgroup.procs" for group in groups)
+    join_cgroups = cgroups.build_join_script(groups)
     with (dirs.get_state_dir() / f"{namespace}.log").open("ab") as log:
         process = subprocess.Popen(
             [

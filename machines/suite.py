@@ -65,7 +65,7 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
     """
     before = len(read_apply_log(reports))
     command = [
-        *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
+        *network.build_workstation_prefix(),
         *(sys.executable, "-m", "pytest", "-vv", "-p", "no:cacheprovider"),
         *("-p", "selftests.machines.unasked"),
         *(f"--inventory={lab.get_inventory_path()}", f"--reports={reports}", *selection),

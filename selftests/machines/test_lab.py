@@ -3,6 +3,7 @@
 import errno
 import os
 import stat
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -151,6 +152,23 @@ def test_ending_an_empty_lab_removes_its_groups(hierarchy):
     assert cgroups.kill_processes() == 0
     assert [list(tree.iterdir()) for tree in hierarchy.iterdir()] == [[], []]
     assert cgroups.kill_processes() == 0
+
+
+def test_a_program_with_priority_outweighs_the_servers_and_ends_with_the_lab(
+    hierarchy, tmp_path, monkeypatch
+):
+    (hierarchy / "cpu,cpuacct").mkdir()
+    own_groups = tmp_path / "own"
+    own_groups.write_text("2:memory:/\n1:cpu,cpuacct:/\n0::/\n")
+    monkeypatch.setattr(cgroups, "_OWN_CGROUPS_FILE", own_groups)
+
+    command = [*cgroups.build_priority_prefix("controller"), "sh", "-c", "echo $$"]
+    pid = int(subprocess.check_output(command))
+
+    group = hierarchy / "cpu,cpuacct/rke2-acceptance/controller"
+    assert int((group / "cgroup.procs").read_text()) == pid
+    assert int((group / "cpu.shares").read_text()) > 1024 * len(topology.CONTROL_PLANES)
+    assert cgroups.list_pids() == {pid}
 
 
 def test_mount_points_with_spaces_are_found(tmp_path, monkeypatch):

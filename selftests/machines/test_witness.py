@@ -137,7 +137,7 @@ def test_the_suite_s_run_is_read_from_the_lines_it_added(tmp_path, monkeypatch):
             lines.write(json.dumps(line) + "\n")
         return Done()
 
-    monkeypatch.setattr(suite.network, "build_nsenter_prefix", lambda _: [])
+    monkeypatch.setattr(suite.network, "build_workstation_prefix", list)
     monkeypatch.setattr(suite.subprocess, "run", pytest_run)
     run = suite.run_suite(
         ["-m", "gate_c", "--authorize=Somebody"], reports=tmp_path, output=tmp_path / "output"

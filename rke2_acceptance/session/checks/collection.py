@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import inspect
 import os
-import re
 import sys
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 from difflib import get_close_matches
-from functools import lru_cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,7 +23,12 @@ from rke2_acceptance.procedures.model.run_kinds import find_kind_of_path
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import skips, with_suite
-from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_host_name
+from rke2_acceptance.session.marks import (
+    CUSTOM_CHECK,
+    get_gate,
+    get_host_name,
+    get_registered_markers,
+)
 from rke2_acceptance.session.order import dependencies, selection
 from rke2_acceptance.session.state import CLUSTER
 
@@ -330,19 +333,13 @@ def _treats_all_tests_as_checks(config: pytest.Config) -> bool:
 
 def find_usage_error(item: pytest.Item) -> str | None:
     """Return the message for a misspelt marker or an invalid host selection, or None."""
-    registered = _parse_marker_names(tuple(item.config.getini("markers")))
-    for name in {marker.name for marker in item.iter_markers()} - registered:
+    registered = get_registered_markers(item.config)
+    for name in {marker.name for marker in item.iter_markers() if marker.name not in registered}:
         # Unknown markers are allowed, but a misspelt `drill` would run without authorization.
         for similar in get_close_matches(name, ("nodes", "drill", "destructive"), cutoff=0.85):
             return f"there is no marker {name!r}; did you mean {similar!r}?"
     definition = item.nodeid.removesuffix(item.name) + getattr(item, "originalname", item.name)
     return item.config.stash.get(_USAGE_ERRORS, {}).get(definition)
-
-
-@lru_cache(maxsize=1)
-def _parse_marker_names(lines: tuple[str, ...]) -> frozenset[str]:
-    """Return the names of the registered markers, of which each phase adds one."""
-    return frozenset(re.split(r"[:(]", line)[0].strip() for line in lines)
 
 
 def _build_gate_for_check(item: pytest.Item) -> Gate:

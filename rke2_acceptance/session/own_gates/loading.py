@@ -30,7 +30,7 @@ from rke2_acceptance.session.checks import with_suite
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
 from rke2_acceptance.session.health.settings import selects_health
 from rke2_acceptance.session.helper_modules import rewrite_assertions_in
-from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.marks import get_gate, get_registered_markers
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.own_gates import validation
 from rke2_acceptance.session.rolls.options import parse_marker
@@ -163,7 +163,7 @@ def pytest_collection(session: pytest.Session) -> bool | None:
 
 def _require_known_phases(config: pytest.Config) -> None:
     """Refuse a misspelt phase in `-m`, which pytest ignores without its strict settings."""
-    known = [re.split(r"[:(]", line)[0].strip() for line in config.getini("markers")]
+    known = list(get_registered_markers(config))
     for marker in _list_phase_markers(config):
         if marker not in known:
             suggestion = suggest_names(marker, known)

@@ -210,10 +210,12 @@ def test_an_idle_node_that_dies_behind_a_live_bastion_is_detected(site):
 def test_a_bastion_is_not_given_up_before_it_was_sent_a_keepalive(site):
     client = site.logged_in_client(BASTION, connect=3)
     connection = client.bastion.get_host(BASTION).connector.current_connection
-    # Like the traffic to a dead node, these messages get no reply and postpone the keepalive.
-    for _ in range(30):
+    started = time.monotonic()
+    # Like the traffic to a dead node, these messages get no reply.
+    for _ in range(35):
         connection.send(build_ssh_message(cMSG_IGNORE, ""))
         time.sleep(0.1)
+    connection.close_if_unresponsive(started)
     connection.join(2)
     assert connection.is_active(), connection.close_reason
 

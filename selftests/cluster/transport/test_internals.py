@@ -24,7 +24,7 @@ import rke2_acceptance.cluster.transport.ssh.connection  # noqa: F401 - silences
         (AuthHandler, "_parse_service_accept auth_publickey"),
         (AgentSSH, "_connect _send_message"),
         (BufferedPipe, "set_event"),
-        (Packetizer, "start_handshake set_keepalive"),
+        (Packetizer, "start_handshake set_keepalive _check_keepalive"),
     ],
 )
 def test_paramiko_still_has_the_private_members(owner, names):

@@ -65,9 +65,29 @@ logging.getLogger("paramiko").setLevel(logging.CRITICAL + 1)
 
 
 class _Packetizer(Packetizer):
-    """A packetizer that records when the last message was received."""
+    """A packetizer that times keepalives by the peer's silence.
+
+    paramiko postpones its keepalive with every write. A bastion that only forwards data to a dead
+    node would then never be asked for a reply, and would look dead itself.
+    """
 
     last_received_at = 0.0
+    _last_keepalive_at = 0.0
+    _keepalive: tuple[float, Callable[[], object]] | None = None
+
+    def set_keepalive(self, interval: float, callback: Callable[[], object]) -> None:
+        """Call `callback` after every `interval` seconds in which nothing was received."""
+        self._keepalive = interval, callback
+
+    def _check_keepalive(self) -> None:
+        """Request a keepalive if one is due. paramiko calls this whenever a read times out."""
+        if self._keepalive is None or self.need_rekey():
+            return
+        interval, callback = self._keepalive
+        now = time.monotonic()
+        if now - max(self.last_received_at, self._last_keepalive_at) > interval:
+            self._last_keepalive_at = now
+            callback()
 
     def read_message(self) -> tuple[int, Message]:
         """Read the next SSH message and record when it arrived."""
@@ -111,10 +131,7 @@ class KeepaliveTransport(paramiko.Transport):
         return reply_overdue or not self.is_active()
 
     def probe_peer(self) -> bool:
-        """Return whether the peer is alive, sending a keepalive if it has been quiet for long.
-
-        The periodic keepalive may not have been sent, because every write to the peer postpones it.
-        """
+        """Return whether the peer is alive, sending a keepalive if it has been quiet for long."""
         recently_active = time.monotonic() - self.last_received_at <= self.keepalive_timeout / 2
         try:
             return not self.is_unresponsive and (
@@ -124,7 +141,7 @@ class KeepaliveTransport(paramiko.Transport):
             return False
 
     def start_keepalive(self) -> None:
-        """Send keepalives while the connection is idle, and close it if they get no reply.
+        """Send keepalives while the peer is silent, and close the connection if they get no reply.
 
         paramiko's own keepalive requests no reply, so it never detects a dead peer.
         """
@@ -151,8 +168,7 @@ class KeepaliveTransport(paramiko.Transport):
 
     def _on_keepalive_due(self) -> None:
         """Send the next keepalive, or end the connection if the peer has timed out."""
-        # Every write postpones the keepalive. A bastion that only forwards data to a dead node can
-        # therefore be silent for long without having been asked for a reply.
+        # After this process was suspended, the peer may not have been asked for a reply yet.
         is_silent = time.monotonic() - self.last_received_at > self.keepalive_timeout
         if is_silent and self._pending_keepalives:
             raise paramiko.SSHException(f"no keepalive reply for {self.keepalive_timeout:g} s")

@@ -101,6 +101,10 @@ class TofuPlan(NamedTuple):
         return tuple(resource.change for resource in self.changes if resource.address == address)
 
 
+class MissingPlanError(InconclusiveError):
+    """The file of the saved plan does not exist."""
+
+
 class TofuPlans(Observer):
     """Queries about the saved OpenTofu plan."""
 
@@ -127,9 +131,10 @@ class TofuPlans(Observer):
             details = [f"{path}: No such file or directory"]
             hint = (
                 f"make the plan as the runbook says, with `-out={tofu.plan}`; "
-                "if you have already applied it, put that file back"
+                "if you have already applied it, put that file back; if it was lost after "
+                "F0.apply, use `--accept='F0.plan: REASON' --operator=NAME`"
             )
-            raise InconclusiveError(Finding(message, where=host, details=details, hint=Fix(hint)))
+            raise MissingPlanError(Finding(message, where=host, details=details, hint=Fix(hint)))
         sha256 = parse_stdout(require_success(digest_result), files.parse_sha256sum)
         if require_executed(show).rc != 0:
             match = _TOFU_ERROR.search(show.stderr_text)

@@ -3,9 +3,10 @@
 import errno
 import re
 import time
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
+from paramiko import SSHException
 from paramiko.common import cMSG_IGNORE
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
@@ -218,6 +219,18 @@ def test_a_bastion_is_not_given_up_before_it_was_sent_a_keepalive(site):
     connection.close_if_unresponsive(started)
     connection.join(2)
     assert connection.is_active(), connection.close_reason
+
+
+def test_a_key_exchange_suspends_keepalives_but_not_their_timeout(site):
+    client = site.logged_in_client(BASTION, connect=3600)
+    connection = client.bastion.get_host(BASTION).connector.current_connection
+    connection.send_keepalive = Mock()
+    with patch.object(connection.clear_to_send, "is_set", return_value=False):
+        connection._on_keepalive_due()
+        connection.send_keepalive.assert_not_called()
+        connection.keepalive_timeout = 0
+        with pytest.raises(SSHException, match="no keepalive reply"):
+            connection._on_keepalive_due()
 
 
 @pytest.mark.parametrize("closed_host", [BASTION, "rke-cp01"])

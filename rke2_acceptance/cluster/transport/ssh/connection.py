@@ -81,7 +81,7 @@ class _Packetizer(Packetizer):
 
     def _check_keepalive(self) -> None:
         """Request a keepalive if one is due. paramiko calls this whenever a read times out."""
-        if self._keepalive is None or self.need_rekey():
+        if self._keepalive is None:
             return
         interval, callback = self._keepalive
         now = time.monotonic()
@@ -170,9 +170,12 @@ class KeepaliveTransport(paramiko.Transport):
         """Send the next keepalive, or end the connection if the peer has timed out."""
         # After this process was suspended, the peer may not have been asked for a reply yet.
         is_silent = time.monotonic() - self.last_received_at > self.keepalive_timeout
-        if is_silent and self._pending_keepalives:
+        is_rekeying = not self.clear_to_send.is_set()
+        if is_silent and (self._pending_keepalives or is_rekeying):
             raise paramiko.SSHException(f"no keepalive reply for {self.keepalive_timeout:g} s")
-        self.send_keepalive()
+        # Sending would wait for the key exchange, which only this thread can finish.
+        if not is_rekeying:
+            self.send_keepalive()
 
     def _parse_request_success(self, message: Message) -> None:
         """Handle a successful SSH global request and count it as a keepalive reply."""

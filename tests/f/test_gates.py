@@ -50,6 +50,7 @@ from rke2_acceptance.components.ceph.new_nic import (
 from rke2_acceptance.components.ceph.problems import record_warnings, require_only_warnings
 from rke2_acceptance.components.ceph.tofu_plan import MissingPlanError
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
+from rke2_acceptance.session.order.earlier_runs import find_applied_plan
 
 from ..helpers import Blocked, Fact, History, Record, Statement, join_words
 
@@ -66,14 +67,7 @@ if TYPE_CHECKING:
 
 @gate("F0.plan")
 def test_the_plan_adds_one_nic(
-    *,
-    tofu: TofuPlans,
-    cluster: Cluster,
-    fact: Fact,
-    record: Record,
-    recorded_facts: History,
-    checkouts: Checkouts,
-    run: Run,
+    *, tofu: TofuPlans, cluster: Cluster, fact: Fact, record: Record, checkouts: Checkouts, run: Run
 ) -> None:
     """Runbook F0: ADD of exactly one NIC on wetopi-natgw01 and ZERO destroys; record the output.
 
@@ -83,11 +77,10 @@ def test_the_plan_adds_one_nic(
         plan = tofu.saved_plan()
     except MissingPlanError:
         # A plan cannot be made again once it is applied. The gate stays UNKNOWN, but a person may
-        # accept that for the plan that passed, unless another one has failed since.
-        earlier = recorded_facts()
-        if earlier and "plan" in earlier[-1] and recorded_facts("F0.apply"):
-            # Earlier releases also required that a plan destroys nothing, but did not record it.
-            record("plan", {"destroys_nothing": True} | earlier[-1]["plan"])
+        # accept that for the plan that was applied.
+        lines = run.ledger.read().lines
+        if applied := find_applied_plan(lines, "F0.plan", "F0.apply", run.identity):
+            record("plan", applied)
         raise
     summary = summarize_tofu_plan(plan, cluster)
     record("plan", summary)

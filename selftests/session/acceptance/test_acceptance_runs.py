@@ -69,7 +69,7 @@ def test_an_accepted_drill_is_not_due(tmp_path):
     assert "NOT DUE  W-1  ACCEPTED" in run("-m", "gate_w").text
 
 
-def test_a_lost_plan_can_be_accepted_only_if_it_passed_and_was_applied(tmp_path):
+def test_a_lost_plan_can_be_accepted_only_if_it_was_applied(tmp_path):
     reports = pass_all_before(tmp_path, Phase.F)
     run = partial(suite, "--lab", f"--reports={reports}", "--operator=Ada")
     lost = "--scenario=ceph-lan/plan-no-plan"
@@ -78,16 +78,20 @@ def test_a_lost_plan_can_be_accepted_only_if_it_passed_and_was_applied(tmp_path)
         assert run("--gate=F0.plan", lost).status == 1
         return run("--accept=F0.plan: the file is lost")
 
-    digest = re.search("[0-9a-f]{64}", run("--gate=F0.plan").text)[0]
+    assert run("--gate=F0.plan").status == 0
     assert "read whole" in accept_lost_plan().text
 
-    assert run("--gate=F0.plan,F0.apply", f"--attest=F0.apply={digest}").status == 0
+    assert run("--gate=F0.plan", "--scenario=ceph-lan/plan-more-memory").status == 1
+    digest = re.search("[0-9a-f]{64}", run("--accept=F0.plan: it needs the memory").text)[0]
+    assert run("--gate=F0.apply", f"--attest=F0.apply={digest}").status == 0
+    # This later plan passes, but is never applied.
+    assert digest not in run("--gate=F0.plan").text
     assert digest in accept_lost_plan().text
     assert run("--gate=F0.plan,F0.apply", lost).status == 0
     assert verdicts(reports) == {"F0.plan": "UNKNOWN", "F0.apply": "ATTESTED"}
 
     assert run("--gate=F0.plan", "--scenario=ceph-lan/plan-destroys").status == 1
-    assert "read whole" in accept_lost_plan().text
+    assert "destroys nothing" in run("--accept=F0.plan: as before").text
 
 
 def test_two_holders_of_the_vip_are_not_accepted(tmp_path):

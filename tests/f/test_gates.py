@@ -50,7 +50,7 @@ from rke2_acceptance.components.ceph.new_nic import (
 from rke2_acceptance.components.ceph.problems import record_warnings, require_only_warnings
 from rke2_acceptance.components.ceph.tofu_plan import MissingPlanError
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
-from rke2_acceptance.session.order.earlier_runs import find_applied_plan
+from rke2_acceptance.records.applylog.state.acceptances import find_applied_plan
 
 from ..helpers import Blocked, Fact, History, Record, Statement, join_words
 
@@ -78,8 +78,7 @@ def test_the_plan_adds_one_nic(
     except MissingPlanError:
         # A plan cannot be made again once it is applied. The gate stays UNKNOWN, but a person may
         # accept that for the plan that was applied.
-        lines = run.ledger.read().lines
-        if applied := find_applied_plan(lines, "F0.plan", "F0.apply", run.identity):
+        if applied := find_applied_plan(run.ledger.read(), "F0.plan", "F0.apply", run.identity):
             record("plan", applied)
         raise
     summary = summarize_tofu_plan(plan, cluster)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.records.applylog.record import LineKind, dict_or_empty
+from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
 
 if TYPE_CHECKING:
@@ -39,23 +39,6 @@ def list_gate_history(
         elif record.measured_verdict is Verdict.FAIL and record.identity in {None, identity}:
             history.append({FAILED_AT_KEY: int(record.started.timestamp())})
     return history
-
-
-def find_applied_plan(
-    lines: Iterable[LogLine], plan_gate: str, apply_gate: str, identity: str | None
-) -> Mapping[str, Any] | None:
-    """Return the facts of the last saved plan that was checked and then attested as applied."""
-    checked = None
-    applied = None
-    for record in map(parse_gate_record, lines):
-        if record is None or record.identity != identity or record.adopted:
-            continue
-        if record.gate == plan_gate and (plan := dict_or_empty(record.facts.get("plan"))):
-            # Earlier releases did not record this fact, but required it for a PASS.
-            checked = {"destroys_nothing": record.measured_verdict is Verdict.PASS, **plan}
-        elif record.gate == apply_gate and record.measured_verdict is Verdict.ATTESTED:
-            applied = checked
-    return applied
 
 
 def read_last_restore_start(

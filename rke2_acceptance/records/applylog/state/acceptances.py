@@ -6,10 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import HAZARDS
+from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, has_interrupted_result
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
+from rke2_acceptance.records.applylog.state.history import parse_gate_record
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
 
 if TYPE_CHECKING:
@@ -60,6 +62,23 @@ def find_restore_step(graph: TaskGraph) -> Step | None:
 def get_plan_digest(facts: Mapping[str, JSON]) -> JSON:
     """Return the SHA-256 of the saved plan that a gate has read, or None."""
     return dict_or_empty(facts.get("plan")).get("sha256")
+
+
+def find_applied_plan(
+    log: LogState, plan_gate: str, apply_gate: str, identity: str | None
+) -> Mapping[str, JSON] | None:
+    """Return the facts of the last saved plan that was checked and then attested as applied."""
+    checked = None
+    applied = None
+    for record in map(parse_gate_record, log.lines):
+        if record is None or record.identity != identity or record.adopted:
+            continue
+        if record.gate == plan_gate and (plan := dict_or_empty(record.facts.get("plan"))):
+            # Earlier releases did not record this fact, but required it for a PASS.
+            checked = {"destroys_nothing": record.measured_verdict is Verdict.PASS, **plan}
+        elif record.gate == apply_gate and record.measured_verdict is Verdict.ATTESTED:
+            applied = checked
+    return applied
 
 
 def has_recovered(gate: Gate, log: LogState) -> bool:

@@ -132,7 +132,6 @@ class Container:
         has_kubelet = layers.has_real_pods and machine in (*topology.NODES, topology.SPARE_SERVER)
         groups += cgroups.create_resource_cgroups(machine.name, for_kubelet=has_kubelet)
         options = self._prepare_for_real_pods() if has_kubelet else []
-        join_cgroups = "\n".join(f"echo $$ > {group}/cgroup.procs" for group in groups)
         nspawn = [
             "systemd-nspawn",
             *("--boot", "--register=no", "--keep-unit", "--console=pipe", "--quiet"),
@@ -150,7 +149,7 @@ class Container:
             )
         # /run is a tmpfs of this mount namespace, so nspawn's files vanish with it.
         return f"""set -eu
-{join_cgroups}
+{cgroups.build_join_script(groups)} || exit
 cd {directory}
 mount -t tmpfs -o mode=0755 tmpfs /run
 mount -t overlay overlay -o lowerdir={layers.lowerdir},upperdir=upper,workdir=work root

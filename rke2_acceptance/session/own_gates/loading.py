@@ -163,10 +163,10 @@ def pytest_collection(session: pytest.Session) -> bool | None:
 
 def _require_known_phases(config: pytest.Config) -> None:
     """Refuse a misspelt phase in `-m`, which pytest ignores without its strict settings."""
-    known = list(get_registered_markers(config))
+    registered = list(get_registered_markers(config))
     for marker in _list_phase_markers(config):
-        if marker not in known:
-            suggestion = suggest_names(marker, known)
+        if marker not in registered:
+            suggestion = suggest_names(marker, registered)
             raise pytest.UsageError(
                 f"-m: no phase has the marker {marker}. {suggestion}--markers lists them."
             )

@@ -68,7 +68,7 @@ class _Packetizer(Packetizer):
     """A packetizer that times keepalives by the peer's silence.
 
     paramiko postpones its keepalive with every write. A bastion that only forwards data to a dead
-    node would then never be asked for a reply, and would look dead itself.
+    node would then never receive a keepalive, and would look dead itself.
     """
 
     last_received_at = 0.0
@@ -168,7 +168,7 @@ class KeepaliveTransport(paramiko.Transport):
 
     def _on_keepalive_due(self) -> None:
         """Send the next keepalive, or end the connection if the peer has timed out."""
-        # After this process was suspended, the peer may not have been asked for a reply yet.
+        # After this process was suspended, no keepalive may have been sent yet.
         is_silent = time.monotonic() - self.last_received_at > self.keepalive_timeout
         is_rekeying = not self.clear_to_send.is_set()
         if is_silent and (self._pending_keepalives or is_rekeying):

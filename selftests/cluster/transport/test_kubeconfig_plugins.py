@@ -42,6 +42,17 @@ except KeyboardInterrupt:
     print("interrupted")
 print("restored:", os.tcgetpgrp(0) == os.getpgrp() and termios.tcgetattr(0) == settings)
 """
+# On a busy machine, the plugin can get as far as the terminal before the suite runs again.
+LET_THE_PLUGIN_RUN_FIRST = """
+import os, subprocess
+
+class Popen(subprocess.Popen):
+    def __init__(self, *args, **kwargs):
+        super().__init__(*args, **kwargs)
+        assert os.WIFSTOPPED(os.waitpid(self.pid, os.WUNTRACED)[1])
+
+subprocess.Popen = Popen
+"""
 
 
 @pytest.fixture
@@ -269,7 +280,8 @@ def test_closing_the_client_ends_a_plugin_that_a_request_has_started(site):
 @pytest.mark.parametrize(
     ("keys", "expected"), [(b"\x1ahunter2\n", b"hunter2"), (b"\x03", b"interrupted")]
 )
-def test_a_plugin_can_ask_for_a_password_at_the_terminal(site, keys, expected):
+@pytest.mark.parametrize("setup", ["", LET_THE_PLUGIN_RUN_FIRST], ids=["any-order", "plugin-first"])
+def test_a_plugin_can_ask_for_a_password_at_the_terminal(site, setup, keys, expected):
     """Ctrl-Z before the password does not suspend the plugin, and Ctrl-C interrupts the run."""
     script = f"""
         case $KUBERNETES_EXEC_INFO in *'"interactive": true'*) ;; *) exit 1;; esac
@@ -283,7 +295,7 @@ def test_a_plugin_can_ask_for_a_password_at_the_terminal(site, keys, expected):
     with (
         os.fdopen(ours, "r+b", 0) as terminal,
         subprocess.Popen(
-            [sys.executable, "-c", LOG_IN_AT_A_TERMINAL, path],
+            [sys.executable, "-c", setup + LOG_IN_AT_A_TERMINAL, path],
             stdin=theirs,
             stdout=subprocess.PIPE,
             stderr=theirs,

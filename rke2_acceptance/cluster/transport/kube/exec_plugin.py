@@ -160,11 +160,15 @@ class ExecPlugin:
         # Plugins print their prompts and the address of a login page to stderr. They also print
         # their secrets there, and a pipeline would store that with the rest of its console.
         shows_stderr = may_use_terminal and os.isatty(_STDERR)
-        process = self._start(
-            has_terminal=has_terminal, is_interactive=is_interactive, shows_stderr=shows_stderr
-        )
-        with process, _lend_terminal(process.pid) if has_terminal else nullcontext():
+        with (
+            _lend_terminal() if has_terminal else nullcontext(),
+            self._start(
+                has_terminal=has_terminal, is_interactive=is_interactive, shows_stderr=shows_stderr
+            ) as process,
+        ):
             try:
+                if has_terminal:
+                    _move_to_foreground(process.pid)
                 on_start(process)
                 stdout = _read_output(process, deadline)
             except BaseException:
@@ -292,19 +296,27 @@ def _is_in_foreground() -> bool:
         return False
 
 
+def _move_to_foreground(process_group: int) -> None:
+    """Give the terminal to the process group, as a shell does for a job."""
+    with suppress(OSError):
+        os.tcsetpgrp(_STDIN, process_group)
+        # The plugin was stopped if it read from the terminal before this.
+        os.killpg(process_group, signal.SIGCONT)
+
+
 @contextmanager
-def _lend_terminal(process_group: int) -> Iterator[None]:
-    """Put the process group in the foreground during the block, as a shell does for a job."""
+def _lend_terminal() -> Iterator[None]:
+    """Disable Ctrl-Z during the block, and then take the terminal back with its old settings.
+
+    The plugin must start inside the block. To turn off the echo, it reads all the settings and
+    writes them back, which would undo a change that was made in between.
+    """
     settings = termios.tcgetattr(_STDIN)
     without_suspend = termios.tcgetattr(_STDIN)
     with suppress(OSError, termios.error):
         # Ctrl-Z would stop only the plugin, and leave the terminal to a process that sleeps.
         without_suspend[-1][termios.VSUSP] = os.fpathconf(_STDIN, "PC_VDISABLE")
         termios.tcsetattr(_STDIN, termios.TCSANOW, without_suspend)
-    with suppress(OSError):
-        os.tcsetpgrp(_STDIN, process_group)
-        # The plugin was stopped if it read from the terminal before this.
-        os.killpg(process_group, signal.SIGCONT)
     try:
         yield
     finally:

@@ -29,9 +29,13 @@ REQUESTS = [KubeGet(f"/version?request={number}", 60) for number in range(12)]
 COUNT_RUNS = "echo >> runs; RUN=$(($(wc -l < runs)))"
 UNAUTHORIZED = build_status(401, "Unauthorized")
 LOG_IN_AT_A_TERMINAL = """
-import fcntl, os, sys, termios
+import fcntl, os, select, signal, sys, termios, tty
 from rke2_acceptance.cluster.transport.kube.user_kubeconfig import load_user_kubeconfig
 
+# The program that started the selftests may ignore these signals, and that is inherited.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+for number in (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU):
+    signal.signal(number, signal.SIG_DFL)
 fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 settings = termios.tcgetattr(0)
 kubeconfig = load_user_kubeconfig(sys.argv[1], None, len)
@@ -41,6 +45,8 @@ try:
 except KeyboardInterrupt:
     print("interrupted")
 print("restored:", os.tcgetpgrp(0) == os.getpgrp() and termios.tcgetattr(0) == settings)
+tty.setcbreak(0, termios.TCSANOW)
+print("unread:", os.read(0, 100) if select.select([0], [], [], 0)[0] else b"")
 """
 # On a busy machine, the plugin can get as far as the terminal before the suite runs again.
 LET_THE_PLUGIN_RUN_FIRST = """
@@ -276,19 +282,15 @@ def test_closing_the_client_ends_a_plugin_that_a_request_has_started(site):
         assert read_when_ready(lifeline) == b""
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("keys", "expected"), [(b"\x1ahunter2\n", b"hunter2"), (b"\x03", b"interrupted")]
-)
-@pytest.mark.parametrize("setup", ["", LET_THE_PLUGIN_RUN_FIRST], ids=["any-order", "plugin-first"])
-def test_a_plugin_can_ask_for_a_password_at_the_terminal(site, setup, keys, expected):
-    """Ctrl-Z before the password does not suspend the plugin, and Ctrl-C interrupts the run."""
+def type_at_the_prompt(site, keys, *, setup="", before_reading=""):
+    """Log in at a terminal with a plugin that asks for a password, and return the output."""
     script = f"""
         case $KUBERNETES_EXEC_INFO in *'"interactive": true'*) ;; *) exit 1;; esac
         stty -echo
         printf 'Password: ' >&2
+        {before_reading}
         read -r password < /dev/tty
-        password=$(echo "$password" | tr -cd a-z0-9)
+        stty echo
         {print_credential(token="$password")}"""
     path = site.write_kubeconfig(user=site.write_plugin(script))
     ours, theirs = pty.openpty()
@@ -306,11 +308,39 @@ def test_a_plugin_can_ask_for_a_password_at_the_terminal(site, setup, keys, expe
         try:
             assert read_when_ready(terminal) == b"Password: "
             terminal.write(keys)
-            output = process.communicate(timeout=60)[0]
+            return process.communicate(timeout=60)[0].decode().splitlines()
         finally:
             process.kill()
             os.close(theirs)
-    assert output.endswith(expected + b"\nrestored: True\n")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("keys", "expected"), [(b"\x1ahunter2\n", "Bearer hunter2"), (b"\x03", "interrupted")]
+)
+@pytest.mark.parametrize("setup", ["", LET_THE_PLUGIN_RUN_FIRST], ids=["any-order", "plugin-first"])
+def test_a_plugin_can_ask_for_a_password_at_the_terminal(site, setup, keys, expected):
+    """Ctrl-Z before the password has no lasting effect, and Ctrl-C interrupts the run."""
+    output = type_at_the_prompt(site, keys, setup=setup)
+    assert output == [expected, "restored: True", "unread: b''"]
+
+
+@pytest.mark.thorough
+def test_a_plugin_goes_on_after_its_child_has_suspended_itself(site):
+    output = type_at_the_prompt(site, b"hunter2\n", before_reading="sh -c 'kill -STOP $$'")
+    assert output[0] == "Bearer hunter2"
+
+
+@pytest.mark.thorough
+def test_an_unfinished_password_does_not_reach_the_shell(site):
+    interrupt = "read -r first_line; kill -INT $PPID"
+    output = type_at_the_prompt(site, b"\nhunter2", before_reading=interrupt)
+    assert output == ["interrupted", "restored: True", "unread: b''"]
+
+
+@pytest.mark.thorough
+def test_a_command_that_is_typed_after_the_password_reaches_the_shell(site):
+    assert type_at_the_prompt(site, b"hunter2\ndate")[-1] == "unread: b'date'"
 
 
 def test_a_token_file_is_read_again_after_a_minute_and_after_a_401(site, advance_clock):

@@ -161,16 +161,17 @@ class ExecPlugin:
         # their secrets there, and a pipeline would store that with the rest of its console.
         shows_stderr = may_use_terminal and os.isatty(_STDERR)
         with (
-            _lend_terminal() if has_terminal else nullcontext(),
+            _restore_terminal() if has_terminal else nullcontext(),
             self._start(
                 has_terminal=has_terminal, is_interactive=is_interactive, shows_stderr=shows_stderr
             ) as process,
         ):
             try:
                 if has_terminal:
-                    _move_to_foreground(process.pid)
+                    with suppress(OSError):
+                        os.tcsetpgrp(_STDIN, process.pid)
                 on_start(process)
-                stdout = _read_output(process, deadline)
+                stdout = _read_output(process, deadline, has_terminal=has_terminal)
             except BaseException:
                 kill_plugin(process)
                 process.wait()
@@ -258,7 +259,9 @@ def kill_plugin(process: subprocess.Popen[bytes]) -> None:
             os.killpg(process.pid, signal.SIGKILL)
 
 
-def _read_output(process: subprocess.Popen[bytes], deadline: Deadline) -> bytes:
+def _read_output(
+    process: subprocess.Popen[bytes], deadline: Deadline, *, has_terminal: bool
+) -> bytes:
     """Return stdout once the plugin has exited, or raise `PluginError`.
 
     The pipe may stay open after that, in a browser or an agent that the plugin has started.
@@ -269,6 +272,11 @@ def _read_output(process: subprocess.Popen[bytes], deadline: Deadline) -> bytes:
         selector.register(process.stdout, selectors.EVENT_READ)
         while True:
             has_exited = process.poll() is not None
+            if has_terminal and not has_exited:
+                # Ctrl-Z, or using the terminal too early, stops the plugin, and no shell would
+                # resume it. Only one of its children may have stopped, which `waitpid` cannot see.
+                with suppress(OSError):
+                    os.killpg(process.pid, signal.SIGCONT)
             wait = 0 if has_exited else min(WAIT_SLICE_SECONDS, deadline.remaining)
             ready = selector.select(wait) if selector.get_map() else []
             for key, _ in ready:
@@ -296,27 +304,10 @@ def _is_in_foreground() -> bool:
         return False
 
 
-def _move_to_foreground(process_group: int) -> None:
-    """Give the terminal to the process group, as a shell does for a job."""
-    with suppress(OSError):
-        os.tcsetpgrp(_STDIN, process_group)
-        # The plugin was stopped if it read from the terminal before this.
-        os.killpg(process_group, signal.SIGCONT)
-
-
 @contextmanager
-def _lend_terminal() -> Iterator[None]:
-    """Disable Ctrl-Z during the block, and then take the terminal back with its old settings.
-
-    The plugin must start inside the block. To turn off the echo, it reads all the settings and
-    writes them back, which would undo a change that was made in between.
-    """
+def _restore_terminal() -> Iterator[None]:
+    """Return this process to the foreground after the block, with the terminal's old settings."""
     settings = termios.tcgetattr(_STDIN)
-    without_suspend = termios.tcgetattr(_STDIN)
-    with suppress(OSError, termios.error):
-        # Ctrl-Z would stop only the plugin, and leave the terminal to a process that sleeps.
-        without_suspend[-1][termios.VSUSP] = os.fpathconf(_STDIN, "PC_VDISABLE")
-        termios.tcsetattr(_STDIN, termios.TCSANOW, without_suspend)
     try:
         yield
     finally:
@@ -324,6 +315,9 @@ def _lend_terminal() -> Iterator[None]:
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
         with suppress(OSError, termios.error):
             os.tcsetpgrp(_STDIN, os.getpgrp())
-            # A plugin that was ended at a password prompt has left the echo off.
-            termios.tcsetattr(_STDIN, termios.TCSANOW, settings)
+            # A plugin that was ended at a password prompt has left the echo off. What was typed
+            # so far is discarded, or the shell would show it and run it.
+            if termios.tcgetattr(_STDIN) != settings:
+                termios.tcflush(_STDIN, termios.TCIFLUSH)
+                termios.tcsetattr(_STDIN, termios.TCSANOW, settings)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)

@@ -60,7 +60,7 @@ class Rules:
         test_volume_name: The name of the sandbox in which several gates share a test volume.
         attested_plans: For a gate that attests a saved plan, the gate that checks that plan.
         verified_attestations: The gates whose attestation names what they then check.
-        full_history_gates: The gates whose verdicts depend on all of their earlier records.
+        full_history_gates: The gates whose earlier records all matter, however long the log is.
         partly_attested_gates: The gates that an adoption measures as far as possible, while their
             history is attested.
         server_stopping_gates: The drills whose adoption records how the server was stopped.

@@ -132,7 +132,16 @@ class _BringUpRules(Rules):
     test_volume_name = "F2.volume"
     attested_plans = MappingProxyType({"F0.apply": "F0.plan"})
     verified_attestations = ("F0.apply", "F1.a")
-    full_history_gates = ("F2.enc-i", "G.3")
+    full_history_gates = (
+        "F0.plan",
+        "F0.apply",
+        "F1.a",
+        "F1.b",
+        "F1.nat",
+        "F1.f",
+        "F2.enc-i",
+        "G.3",
+    )
     partly_attested_gates = ("E.1", "F2.enc-i", "G.3")
     server_stopping_gates = ("C.6", "F6-2", "F6-3", "F6-2R")
     proving_drills = MappingProxyType(dict.fromkeys(("C.6", "F6-2", "F6-2R"), "C.6"))

@@ -7,9 +7,11 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import Phase, list_phase_gates, select_procedure
 from rke2_acceptance.records.applylog.record import LineKind, LogLine
 from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state.acceptances import find_applied_plan
 from rke2_acceptance.records.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogExcerpt, LogState
+from rke2_acceptance.session.order.earlier_runs import list_gate_history
 from selftests.records.applylog.log_builder import (
     IDENTITY,
     NODES,
@@ -152,3 +154,27 @@ def test_old_runs_are_dropped_except_for_open_drills(applied):
     assert list_gate_statuses(short) == list_gate_statuses(full)
     assert find_unfinished_drills(short.lines) == find_unfinished_drills(full.lines) != []
     assert [undo.run for undo in short.open_undos] == ["killed"]
+
+
+def read_as_long_log(story):
+    """Return the state of the log once its lines are no longer recent."""
+    log = LogState(LogExcerpt(max_recent_lines=1))
+    for line in story.add(LineKind.RUN_END).lines:
+        log.add_line(line)
+    return log
+
+
+def test_a_long_log_remembers_which_plan_was_applied(story):
+    story.decide("F0.plan", plan={"sha256": "applied"})
+    story.decide("F0.apply", "ATTESTED")
+    story.decide("F0.plan", plan={"sha256": "later"})
+    plan = find_applied_plan(read_as_long_log(story), "F0.plan", "F0.apply", IDENTITY)
+    assert plan == {"sha256": "applied", "destroys_nothing": True}
+
+
+@pytest.mark.parametrize("gate_id", ["F1.a", "F1.b", "F1.nat", "F1.f"])
+def test_a_long_log_remembers_a_pass_from_before_routing_was_enabled(story, gate_id):
+    story.decide(gate_id, flipped=False)
+    story.decide(gate_id, flipped=True)
+    facts = list_gate_history(read_as_long_log(story).lines, gate_id, IDENTITY)
+    assert facts == [{"flipped": False}, {"flipped": True}]

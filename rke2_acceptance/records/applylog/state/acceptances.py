@@ -145,7 +145,8 @@ def _check_record(gate: Gate, record: GateRecord, log: LogState) -> Iterator[str
     ):
         yield (
             "the log does not show that the plan was read whole and destroys nothing. "
-            "Correct the plan, and run the gate again."
+            "Correct the plan or put its file back, and run the gate again. "
+            "A lost plan can be accepted only if this log has checked it and attests its apply."
         )
     if gate.drill and not has_recovered(gate, log):
         yield (

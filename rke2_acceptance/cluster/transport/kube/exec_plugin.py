@@ -253,10 +253,15 @@ class ExecPlugin:
 
 
 def kill_plugin(process: subprocess.Popen[bytes]) -> None:
-    """End the plugin and its children, unless it has exited and its ID may be another's by now."""
+    """End the plugin and its children."""
+    _send_signal(process, signal.SIGKILL)
+
+
+def _send_signal(process: subprocess.Popen[bytes], number: signal.Signals) -> None:
+    """Signal the plugin's process group, unless it has exited and its ID may be reused by now."""
     if process.returncode is None:
         with suppress(OSError):
-            os.killpg(process.pid, signal.SIGKILL)
+            os.killpg(process.pid, number)
 
 
 def _read_output(
@@ -272,11 +277,10 @@ def _read_output(
         selector.register(process.stdout, selectors.EVENT_READ)
         while True:
             has_exited = process.poll() is not None
-            if has_terminal and not has_exited:
+            if has_terminal:
                 # Ctrl-Z, or using the terminal too early, stops the plugin, and no shell would
                 # resume it. Only one of its children may have stopped, which `waitpid` cannot see.
-                with suppress(OSError):
-                    os.killpg(process.pid, signal.SIGCONT)
+                _send_signal(process, signal.SIGCONT)
             wait = 0 if has_exited else min(WAIT_SLICE_SECONDS, deadline.remaining)
             ready = selector.select(wait) if selector.get_map() else []
             for key, _ in ready:

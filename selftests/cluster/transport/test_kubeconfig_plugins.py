@@ -290,7 +290,6 @@ def type_at_the_prompt(site, keys, *, setup="", before_reading=""):
         printf 'Password: ' >&2
         {before_reading}
         read -r password < /dev/tty
-        stty echo
         {print_credential(token="$password")}"""
     path = site.write_kubeconfig(user=site.write_plugin(script))
     ours, theirs = pty.openpty()
@@ -340,7 +339,8 @@ def test_an_unfinished_password_does_not_reach_the_shell(site):
 
 @pytest.mark.thorough
 def test_a_command_that_is_typed_after_the_password_reaches_the_shell(site):
-    assert type_at_the_prompt(site, b"hunter2\ndate")[-1] == "unread: b'date'"
+    output = type_at_the_prompt(site, b"hunter2\ndate", before_reading="trap 'stty echo' EXIT")
+    assert output[-1] == "unread: b'date'"
 
 
 def test_a_token_file_is_read_again_after_a_minute_and_after_a_401(site, advance_clock):

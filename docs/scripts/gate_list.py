@@ -157,6 +157,18 @@ def _render_phase(phase: Phase) -> Iterator[str]:
         for gate in list_phase_gates(phase)
     ]
     yield format_table(("Gate", "What a PASS means", "Other prerequisites", "Parts"), rows)
+    yield from _render_extra_demands(phase)
+
+
+def _render_extra_demands(phase: Phase) -> Iterator[str]:
+    """Yield a list of what a phase's gates demand beyond the runbook."""
+    ids_by_demand: dict[str, list[str]] = {}
+    for gate in list_phase_gates(phase):
+        if gate.extra_demands:
+            ids_by_demand.setdefault(gate.extra_demands, []).append(gate.id)
+    if ids_by_demand:
+        yield "Beyond the runbook:\n"
+        yield "".join(f"- {', '.join(ids)}: {demand}\n" for demand, ids in ids_by_demand.items())
 
 
 def _render_step(step: RepeatableStep) -> Iterator[str]:

@@ -383,6 +383,7 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     yield "needs parts", ", ".join(part.value for part in Part if part in required)
     yield "runbook", gate.section
     yield "STOP if", gate.stop
+    yield "also needs", gate.extra_demands
     yield "deviation", gate.deviation or ""
     needs_endpoint = Cause.ENDPOINT_DOWN in gate.symptom_of
     yield "check first", _ENDPOINT_CAUSES if needs_endpoint else ""

@@ -6,6 +6,7 @@ import time
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings, require_only_warnings
 from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
@@ -47,7 +48,6 @@ from rke2_acceptance.components.ceph.new_nic import (
     require_attested_plan_digest,
     summarize_tofu_plan,
 )
-from rke2_acceptance.components.ceph.problems import record_warnings, require_only_warnings
 from rke2_acceptance.components.ceph.tofu_plan import MissingPlanError
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.records.applylog.state.acceptances import find_applied_plan

@@ -15,6 +15,7 @@ from rke2_acceptance.api import (
     gate,
     require_no_findings,
 )
+from rke2_acceptance.cluster.queries.gate_warnings import require_only_warnings
 from rke2_acceptance.components.ceph.csi.settings import (
     check_ceph_fits_settings,
     check_csi_config_complete,
@@ -23,7 +24,6 @@ from rke2_acceptance.components.ceph.csi.settings import (
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
 )
-from rke2_acceptance.components.ceph.problems import require_only_warnings
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
+from rke2_acceptance.cluster.queries.gate_warnings import require_only_warnings
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
-from rke2_acceptance.components.ceph.problems import require_only_warnings
 
 if TYPE_CHECKING:
     from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle

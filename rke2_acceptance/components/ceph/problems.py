@@ -7,16 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeAlias
 
-from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
     Fix,
-    Level,
     combine_findings,
-    get_level,
-    require_no_findings,
     reword,
 )
 from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
@@ -25,7 +21,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Iterable, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.requests import CommandResult
@@ -55,18 +51,6 @@ def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> 
         ),
         (problem.reason for problem in problems if isinstance(problem, Unknown)),
     )
-
-
-def record_warnings(record: Callable[[str, object], None], warnings: Sequence[str]) -> None:
-    """Record a gate's warnings, if it has any. They do not change its verdict."""
-    if warnings:
-        record(WARNINGS, [str.__str__(warning) for warning in warnings])
-
-
-def require_only_warnings(record: Callable[[str, object], None], findings: Findings) -> None:
-    """Record the warnings among the findings, and fail if there are any others."""
-    record_warnings(record, [item for item in findings if get_level(item) is Level.WARN])
-    require_no_findings(findings)
 
 
 def collect_node_monitor_findings(

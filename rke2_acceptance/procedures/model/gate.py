@@ -107,6 +107,8 @@ class Gate:
         code_digest: The latest digest of the code of such a gate, or of an edited built-in one.
         optional_parts: The parts without which only a portion of the gate is left out.
         partial_title: What the gate claims on a cluster that lacks one of those parts.
+        extra_demands: One sentence that says what the gate demands beyond the runbook and the
+            inventory, and which harm that prevents.
     """
 
     id: str
@@ -147,6 +149,7 @@ class Gate:
     acceptable: bool = False
     optional_parts: frozenset[Part] = frozenset()
     partial_title: str = ""
+    extra_demands: str = ""
 
     def restrict_claim(self, cluster: Cluster) -> Gate:
         """Return the gate with a title that claims nothing about parts that the cluster lacks."""

@@ -110,7 +110,9 @@ EXISTING_CLUSTER: Final = Procedure(
     step_titles=PHASE_TITLES
     | {Phase.C: "the servers and etcd", Phase.W: "drain and reboot drills on the agents"},
     gates={
-        gate.id: replace(gate, section="", deviation=None, **_CHANGED_FIELDS.get(gate.id, {}))
+        gate.id: replace(
+            gate, section="", deviation=None, extra_demands="", **_CHANGED_FIELDS.get(gate.id, {})
+        )
         for gate in BRING_UP.gates.values()
     },
     step_requirements=BRING_UP.step_requirements,

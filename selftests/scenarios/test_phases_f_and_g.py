@@ -8,7 +8,7 @@ import pytest
 
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
 from rke2_acceptance.procedures.gates import Phase, list_phase_gates
-from rke2_acceptance.procedures.runbook.tables import phase_f
+from rke2_acceptance.procedures.runbook.tables import phase_f, phase_f2
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import (
     expected_with_prerequisites,
@@ -100,7 +100,7 @@ def test_ceph_network(path, passed, tmp_path):
 
 @parametrize_scenarios("storage")
 def test_storage(path, before):
-    reports, gates = before(Phase.F, *ids(phase_f.F1_GATES)), ids(phase_f.F2_GATES)
+    reports, gates = before(Phase.F, *ids(phase_f.F1_GATES)), ids(phase_f2.GATES)
     attestation = (
         f"--attest=F2.pre=clusterID {CEPH_FSID} is the fsid, pool {CEPH_POOL} is dedicated"
     )

@@ -30,7 +30,7 @@ MODULES: Final[dict[str, str | tuple[str, ...]]] = {
     "procedures.gates.deviations": "procedures.runbook.tables.deviations",
     "procedures.gates.done": "procedures.runbook.bring_up",
     "procedures.gates.f1": "procedures.runbook.tables.phase_f",
-    "procedures.gates.f2": "procedures.runbook.tables.phase_f",
+    "procedures.gates.f2": "procedures.runbook.tables.phase_f2",
     "procedures.gates.f6": "procedures.runbook.tables.f6",
     "procedures.gates.gate": ("procedures.model.gate", "procedures.runbook.phases"),
     "procedures.gates.phase_0": "procedures.runbook.tables.phase_0",

@@ -129,7 +129,6 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "procedures.gates.phase_d2": {"GATES": "BUILT_IN_GATES"},
     "procedures.gates.phase_f": {"GATES": "F0_GATES"},
     "procedures.gates.f1": {"GATES": "F1_GATES"},
-    "procedures.gates.f2": {"GATES": "F2_GATES"},
     "procedures.gates.done": {"Row": "Criterion"},
     "procedures.gates.gate": {"Each": "GateScope"},
     "cluster.inventory.document": {"read": "read_document"},

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from rke2_acceptance.procedures.gates import Phase
-from rke2_acceptance.procedures.runbook.tables import phase_f
+from rke2_acceptance.procedures.runbook.tables import phase_f, phase_f2
 from selftests.passed import pass_all_before, pass_also
 from selftests.session.suite import log_lines, suite
 
@@ -59,8 +59,8 @@ def sent(reports, run):
 def test_what_is_sent_is_what_was_planned(tmp_path, phase, gates, minimum):
     pass_all_before(tmp_path, phase)
     if phase is Phase.F:
-        before = phase_f.F2_GATES[
-            : [planned_gate.id for planned_gate in phase_f.F2_GATES].index("F2.bound")
+        before = phase_f2.GATES[
+            : [planned_gate.id for planned_gate in phase_f2.GATES].index("F2.bound")
         ]
         pass_also(tmp_path, *(gate.id for gate in (*phase_f.F1_GATES, *before)))
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", gates)

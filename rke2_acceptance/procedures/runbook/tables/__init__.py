@@ -13,13 +13,14 @@ from rke2_acceptance.procedures.runbook.tables import (
     phase_d2,
     phase_e,
     phase_f,
+    phase_f2,
     phase_g,
     phase_w,
 )
 from rke2_acceptance.procedures.runbook.tables.symptoms import list_possible_causes
 
 _TABLES_UNTIL_JOIN: Final = (phase_0, phase_b, phase_c, f6, phase_e, phase_d)
-_TABLES_AFTER_JOIN: Final = (phase_d2, phase_w, phase_f, phase_g)
+_TABLES_AFTER_JOIN: Final = (phase_d2, phase_w, phase_f, phase_f2, phase_g)
 # A wrong pass of these gates can lose etcd's data or a volume's, or expose Secrets.
 _NEVER_ACCEPTED: Final = frozenset(
     {

@@ -1,0 +1,164 @@
+"""Phase F, Ceph: the CSI driver and the first volume (F2)."""
+
+from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables.phase_f import F1_GATES
+
+_F2_SECTION = "Phase F, F2"
+_ENCRYPTION_GATES = ("F2.enc-i", "F2.enc-ii")
+_STOP_ENCRYPTION = (
+    "[encryption-gate] measured-protection checks failing: do not run the csi playbook"
+)
+_STOP_PVC_PENDING = (
+    "PVC Pending: describe it, check the provisioner's logs (placeholder clusterID or monitors, "
+    "wrong userKey, routing regression)"
+)
+_STOP_ACCEPTANCE = "an acceptance step (b) to (e) fails"
+_SANDBOX_DEVIATION = "the objects are created in a temporary namespace, which is deleted with them"
+
+GATES: tuple[Gate, ...] = (
+    Gate(
+        id="F2.enc-i",
+        short_title="encryption is on before the Ceph Secret is created",
+        phase=Phase.F,
+        title="every server reports that Secrets are encrypted before the Ceph Secret is created",
+        section=f"{_F2_SECTION}, STOP [encryption-gate], check (i)",
+        stop=_STOP_ENCRYPTION,
+        queries=("encryption.cluster_status",),
+        attestable=True,
+        depends_on=tuple(gate.id for gate in F1_GATES),
+        deviation=(
+            "stage `reencrypt_finished` is accepted like `start`, because it remains after a "
+            "completed rotation; the hash annotations are also counted, because `All hashes "
+            "match` ignores a server that has none"
+        ),
+    ),
+    Gate(
+        id="F2.pre",
+        short_title="CSI settings are filled in, the user is not admin",
+        phase=Phase.F,
+        title=(
+            "the CSI settings have no placeholder left, the Ceph user is not admin, and a person "
+            "has confirmed the clusterID and the pool"
+        ),
+        section=f"{_F2_SECTION}, human prerequisites",
+        stop="the playbook fails early on placeholders or a missing Secret, by design; never edit "
+        "tracked files at apply time",
+        queries=(
+            "ceph_settings.committed_config",
+            "checkouts.infrastructure",
+            "ceph_settings.ceph_cluster",
+        ),
+        depends_on=("F2.enc-i",),
+        attestable=True,
+        deviation=(
+            "with `names.rbd_host`, the settings are also compared with Ceph's own maps, and every "
+            "worker connects to every OSD host, because the runbook tests only the monitors"
+        ),
+    ),
+    Gate(
+        id="F2.enc-ii",
+        phase=Phase.F,
+        title="etcd stores the Ceph Secret encrypted",
+        section=f"{_F2_SECTION}, STOP [encryption-gate], check (ii)",
+        stop=_STOP_ENCRYPTION,
+        depends_on=("F2.enc-i",),
+        has_cleanup_stop=True,
+        deviation=(
+            "only the length and the first bytes of the value in etcd leave the server; "
+            "server-client.crt is used, because the etcd container has neither client.crt nor "
+            "`env`; after a CLEANUP STOP, you can attest that you rotated the Ceph key, but never "
+            "that the Secret is encrypted"
+        ),
+    ),
+    Gate(
+        id="F2.pods",
+        short_title="CSI provisioner and node plugins run",
+        phase=Phase.F,
+        title="the CSI provisioner runs, and every worker runs one CSI node plugin",
+        section=f"{_F2_SECTION}, install",
+        stop=_STOP_PVC_PENDING,
+        queries=("rollouts.csi",),
+        reads="from the Kubernetes API: the pods of the CSI driver, until they are Ready",
+        depends_on=_ENCRYPTION_GATES,
+        deviation="`all Running` does not cover the containers, so all of them must also be ready",
+    ),
+    Gate(
+        id="F2.class",
+        short_title="the StorageClass provisions RBD images",
+        phase=Phase.F,
+        title="the StorageClass provisions RBD images in the pool, and allows volume expansion",
+        section=f"{_F2_SECTION}, install",
+        stop=_STOP_PVC_PENDING,
+        reads="from the Kubernetes API: the StorageClass that the inventory names",
+        depends_on=_ENCRYPTION_GATES,
+    ),
+    Gate(
+        id="F2.bound",
+        short_title="a PVC is Bound within a minute",
+        phase=Phase.F,
+        title="a PVC is Bound within a minute",
+        section=f"{_F2_SECTION}, PVC acceptance (a)",
+        stop=_STOP_PVC_PENDING,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.pods", "F2.class"),
+        verdict_reusable=False,
+        deviation=_SANDBOX_DEVIATION,
+    ),
+    Gate(
+        id="F2.b",
+        phase=Phase.F,
+        title="a pod mounts the volume and writes to it",
+        section=f"{_F2_SECTION}, PVC acceptance (b)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.bound"),
+        verdict_reusable=False,
+        deviation=f"{_SANDBOX_DEVIATION}; the written data is read back from a mounted RBD device",
+    ),
+    Gate(
+        id="F2.c",
+        short_title="a volume's data outlives its pod",
+        phase=Phase.F,
+        title="a new pod can read the data that the previous pod wrote",
+        section=f"{_F2_SECTION}, PVC acceptance (c)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.b"),
+        verdict_reusable=False,
+        deviation=_SANDBOX_DEVIATION,
+    ),
+    Gate(
+        id="F2.d",
+        short_title="a deleted PVC's RBD image is gone",
+        phase=Phase.F,
+        title=(
+            "after the PVC is deleted, its image is gone from the pool and from the pool's trash"
+        ),
+        section=f"{_F2_SECTION}, PVC acceptance (d)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.c"),
+        verdict_reusable=False,
+        deviation=(
+            f"{_SANDBOX_DEVIATION}; the image's name is noted before the deletion, because the "
+            "pool may hold images of other PVCs; the trash is listed with --all, because an "
+            "interrupted removal is not shown otherwise"
+        ),
+    ),
+    Gate(
+        id="F2.e",
+        short_title="the CSI driver's logs have no unresolved error",
+        phase=Phase.F,
+        title="every error that the CSI driver logged for this volume was followed by a success",
+        section=f"{_F2_SECTION}, PVC acceptance (e)",
+        stop=_STOP_ACCEPTANCE,
+        creates=True,
+        depends_on=(*_ENCRYPTION_GATES, "F2.d"),
+        deviation=(
+            "the logs of all containers of all pods are read, including those from before a "
+            "restart, because `kubectl logs deploy/…` shows only one pod's first container, and "
+            "the driver logs its errors in another"
+        ),
+    ),
+)

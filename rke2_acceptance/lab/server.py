@@ -21,6 +21,7 @@ from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.port import ApiPort
 from rke2_acceptance.lab.api.tls_server import ApiTlsServer
 from rke2_acceptance.lab.command_log import CommandLog
+from rke2_acceptance.lab.components.argocd import login
 from rke2_acceptance.lab.components.preconditions import workstation
 from rke2_acceptance.lab.components.rolls import control, persistence
 from rke2_acceptance.lab.components.rolls.history import History
@@ -150,6 +151,8 @@ class Lab:
         if phase is Phase.F and self._is_ceph_postponed():
             self._write_state_file(_CEPH_APPLIED_FILE, phase.value)
             self._rebuild_keeping_files(self.world.phase)
+        if phase is Phase.G:
+            login.log_in_after_refusal(self.world.gitops)
         if self._fixed_phase is not None:
             return
         applied = self._read_applied_phase()
@@ -254,6 +257,7 @@ class Lab:
         persistence.replay_history(world, History(self._rolls_directory))
         for scenario in self._list_fault_scenarios():
             scenario.apply(world)
+        login.restore_login(world.gitops, self.state_directory)
         persistence.start_recording(world, self._rolls_directory)
         if not self._list_fault_scenarios():
             # Changes made under a scenario do not persist beyond its run.

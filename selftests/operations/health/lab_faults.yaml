@@ -170,6 +170,7 @@ not_breaking:
        sudo-asks, ssh-no-forwarding,
        bastion-down, bastion-rate-limited, tool-missing, api-forbids, ops-kubeconfig-server,
        ops-kubeconfig-foreign, ops-kubeconfig-expired, ops-kubeconfig-missing, gitops-logged-out,
+       gitops-login-expired,
        port-forward-refused, rbd-fails, node-reports-other-cluster]
   - reason: One of the suite's own commands or requests is disturbed, to test how it reads results.
     faults:
@@ -272,6 +273,7 @@ not_breaking:
   - reason: This is a harmless variation of a healthy cluster. An unlisted node gives a warning.
     faults:
       [login-prints, speaks-spanish, api-slow, decoy-address, keepalived-included, policies-late,
+       gitops-child-application,
        csi-silent, gitops-manages, gitops-new-commit, volume-mounted, daemonset-pod-on-cp,
        unmanaged-pod, emptydir-pod, node-stranger, node-extra]
   - reason: >-

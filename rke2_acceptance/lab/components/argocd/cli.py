@@ -4,7 +4,7 @@ import json
 from datetime import timedelta
 
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, format_timestamp
-from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.argocd import gitops, login
 from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
 from rke2_acceptance.lab.components.ceph.storage import create_pending_secret
 from rke2_acceptance.lab.components.secrets.kube_secret import decode_secret_value
@@ -36,14 +36,14 @@ _REPO_SERVER_LABELS = {"app.kubernetes.io/name": "argocd-repo-server"}
 
 
 async def argocd(call: Invocation) -> int:
-    """Simulate `argocd version` and `argocd repo list`.
+    """Simulate `argocd version`, `argocd login` and `argocd repo list`.
 
-    The supported forms are `version [--short|--client]` and `repo list [--refresh hard] [-o json]`.
+    The supported forms are `version [--short|--client]`, `repo list [--refresh hard] [-o json]`
+    and `login [--username NAME]`, which asks for no password.
     """
-    flags, error_template = "--short --client --port-forward --insecure", "unknown flag: {flag}"
-    options = call.parse_options(
-        flags, "--port-forward-namespace -o|--output --refresh", error_template, _FATAL_EXIT_CODE
-    )
+    flags = "--short --client --port-forward --insecure"
+    value_options = "--port-forward-namespace -o|--output --refresh --username"
+    options = call.parse_options(flags, value_options, "unknown flag: {flag}", _FATAL_EXIT_CODE)
     subcommand, state = " ".join(options.positional), call.world.gitops
     if subcommand == "version":
         if "--short" not in options:
@@ -51,11 +51,16 @@ async def argocd(call: Invocation) -> int:
         call.print_lines(f"argocd: {state.client_version}+{_BUILD_COMMIT}")
         if "--client" in options:
             return 0
-    elif subcommand != "repo list":
+    elif subcommand not in {"login", "repo list"}:
         raise UsageError(f'Error: unknown command "{subcommand}" for "argocd"', _FATAL_EXIT_CODE)
     store = await _connect_to_server(call, options)
     if isinstance(store, str):
         return _log_fatal(call, store, rc=1)
+    if subcommand == "login":
+        login.log_in(state)
+        user = options.get("--username") or "admin"
+        call.print_lines(f"'{user}:login' logged in successfully", "Context 'port-forward' updated")
+        return 0
     if subcommand == "repo list":
         # The CLI's port-forward often logs this when it closes, also if the call succeeds.
         _log_json(
@@ -66,13 +71,15 @@ async def argocd(call: Invocation) -> int:
             msg="Unhandled Error",
         )
         if not state.logged_in:
+            login.record_refusal(state)
             return _log_fatal(call, _SESSION_EXPIRED_ERROR, rc=_FATAL_EXIT_CODE)
     if subcommand == "version":
         call.print_lines(f"argocd-server: {state.server_version}+{_BUILD_COMMIT}")
         return 0
-    create_pending_secret(
-        call.world, store, get_argocd_namespace(call.world.layout), gitops.REPOSITORY_SECRET
-    )
+    if "--refresh" in options:
+        # Only the gate tests the connection. A check of the login must not create the Secret early.
+        namespace = get_argocd_namespace(call.world.layout)
+        create_pending_secret(call.world, store, namespace, gitops.REPOSITORY_SECRET)
     if options.get("-o") != "json":
         call.record_unsupported("argocd repo list as a table")
     secrets = store.select(

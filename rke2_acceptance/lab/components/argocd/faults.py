@@ -44,6 +44,14 @@ def inject_gitops_repository_state(
 def inject_gitops_logged_out(world: World) -> None:
     """Expire the operator's session token, which is valid for one day."""
     world.gitops.logged_in = False
+    world.gitops.operator_renews_login = False
+
+
+@fault("gitops-login-expired", "the Argo CD session has expired, and is renewed once a run says so")
+def inject_gitops_login_expired(world: World) -> None:
+    """Expire the session. After a run has noticed, the operator logs in when phase G starts."""
+    world.gitops.logged_in = False
+    world.gitops.operator_renews_login = True
 
 
 @fault(
@@ -68,6 +76,13 @@ def add_managed_configmap(world: World) -> None:
     """Add a ConfigMap that Argo CD manages, as if the first workload had been deployed."""
     if world.phase.has_reached(Phase.G):
         gitops.add_tracked_configmap(world)
+
+
+@fault("gitops-child-application", "the root Application has a child, which manages a ConfigMap")
+def add_child_application(world: World, name: str = "web") -> None:
+    """Deploy the first workload as a child Application that heals itself."""
+    if world.phase.has_reached(Phase.G):
+        gitops.add_child_application(world, name)
 
 
 @fault("gitops-new-commit", "Git has a new commit, so that the next self-heal is a full sync")

@@ -1,4 +1,4 @@
-"""A simulation of Argo CD: the root Application, its repository Secret and self-heal."""
+"""A simulation of Argo CD: its Applications, its repository Secret and self-heal."""
 
 from __future__ import annotations
 
@@ -120,8 +120,37 @@ def _get_root_key(world: World) -> tuple[str, str, str]:
     return "Application", get_argocd_namespace(world.layout), name
 
 
+def _get_owner_key(world: World) -> tuple[str, str, str]:
+    """Return the key of the Application that lists the tracked ConfigMap, or else of the root."""
+    for application in world.objects.iterate("Application", get_argocd_namespace(world.layout)):
+        rows = application.get("status", {}).get("resources", [])
+        if any(_CONFIGMAP_RESOURCE.items() <= row.items() for row in rows):
+            return get_object_key(application)
+    return _get_root_key(world)
+
+
+def add_child_application(world: World, name: str) -> None:
+    """Make the root Application manage only a child Application, which manages a ConfigMap."""
+    child = _build_application(world)
+    child["metadata"] |= {"name": name, "uid": world.seed.derive_uuid("application", name)}
+    child["spec"]["source"]["path"] = f"kubernetes/apps/{name}"
+    child["status"]["resources"] = [_CONFIGMAP_RESOURCE | {"status": "Synced"}]
+    world.objects.put(child)
+    row = {
+        "group": "argoproj.io",
+        "version": "v1alpha1",
+        "kind": "Application",
+        "namespace": get_argocd_namespace(world.layout),
+        "name": name,
+        "status": "Synced",
+    }
+    set_status(world, resources=[row])
+    add_tracked_configmap(world)
+
+
 def add_tracked_configmap(world: World) -> None:
-    """Create a ConfigMap that the root Application manages."""
+    """Create a ConfigMap that the root Application manages, unless a child already lists it."""
+    _, _, owner = _get_owner_key(world)
     item = build_object(
         *_CONFIGMAP_KEY,
         world.seed.created_at,
@@ -129,26 +158,24 @@ def add_tracked_configmap(world: World) -> None:
     )
     item["metadata"] |= {
         "annotations": {
-            "argocd.argoproj.io/tracking-id": (
-                f"{ROOT_APPLICATION}:/ConfigMap:{TARGET_NAMESPACE}/settings"
-            )
+            "argocd.argoproj.io/tracking-id": (f"{owner}:/ConfigMap:{TARGET_NAMESPACE}/settings")
         },
         "labels": {"app.kubernetes.io/part-of": "platform"},
     }
     item["data"] = {"region": "gra", "tier": "platform"}
     world.gitops.tracked_configmap = copy_json(item)
     world.objects.put(item)
-    set_status(world, resources=[_CONFIGMAP_RESOURCE | {"status": "Synced"}])
+    _patch_owner(world, {"status": {"resources": [_CONFIGMAP_RESOURCE | {"status": "Synced"}]}})
 
 
-def _build_resource_statuses(world: World, status: str) -> list[KubeObject]:
-    """Return the Application's resources, with this status for the tracked ConfigMap."""
-    application = world.objects.peek(*_get_root_key(world)) or {}
-    rows = application.get("status", {}).get("resources", [])
-    return [
+def _set_sync_status(world: World, status: str) -> None:
+    """Set the sync status of the tracked ConfigMap and of the Application that manages it."""
+    application = world.objects.peek(*_get_owner_key(world)) or {}
+    rows = [
         row | {"status": status} if _CONFIGMAP_RESOURCE.items() <= row.items() else row
-        for row in rows
+        for row in application.get("status", {}).get("resources", [])
     ]
+    _patch_owner(world, {"status": {"resources": rows, "sync": {"status": status}}})
 
 
 def start_drift_detection(world: World) -> None:
@@ -186,9 +213,7 @@ def _reconcile(world: World) -> None:
     """Mark the Application OutOfSync if it has drifted, and schedule a self-heal if enabled."""
     if not _has_drifted(world):
         return
-    set_status(
-        world, resources=_build_resource_statuses(world, "OutOfSync"), sync={"status": "OutOfSync"}
-    )
+    _set_sync_status(world, "OutOfSync")
     if world.gitops.self_heals:
         if world.gitops.records_sync:
             _start_sync(world)
@@ -199,10 +224,8 @@ def _start_sync(world: World) -> None:
     """Record a running sync. Argo CD keeps `operation` on the Application until it ends."""
     running = {"phase": "Running", "finishedAt": None, "message": None, "syncResult": None}
     state = _build_operation_state(world, is_self_heal=True) | running
-    _patch_application(world, {"status": {"operationState": None}})
-    _patch_application(
-        world, {"operation": state["operation"], "status": {"operationState": state}}
-    )
+    _patch_owner(world, {"status": {"operationState": None}})
+    _patch_owner(world, {"operation": state["operation"], "status": {"operationState": state}})
 
 
 def _self_heal(world: World) -> None:
@@ -212,7 +235,7 @@ def _self_heal(world: World) -> None:
         live = apply_merge_patch(world.gitops.tracked_configmap, {"metadata": {"uid": uid}})
     world.objects.put(_build_desired_configmap(world, live))
     if world.gitops.records_sync:
-        _patch_application(
+        _patch_owner(
             world,
             {
                 "operation": None,
@@ -220,20 +243,23 @@ def _self_heal(world: World) -> None:
             },
         )
         world.gitops.has_new_commit = False
-    set_status(
-        world, resources=_build_resource_statuses(world, "Synced"), sync={"status": "Synced"}
-    )
+    _set_sync_status(world, "Synced")
 
 
 def set_status(world: World, **status: object) -> None:
     """Change these fields of the root Application's status."""
-    _patch_application(world, {"status": status})
+    _patch_application(world, _get_root_key(world), {"status": status})
 
 
-def _patch_application(world: World, patch: KubeObject) -> None:
-    """Merge the patch into Argo CD's root Application, if that exists."""
-    if world.objects.peek(*_get_root_key(world)) is not None:
-        world.objects.merge(*_get_root_key(world), patch)
+def _patch_owner(world: World, patch: KubeObject) -> None:
+    """Merge the patch into the Application that manages the tracked ConfigMap."""
+    _patch_application(world, _get_owner_key(world), patch)
+
+
+def _patch_application(world: World, key: tuple[str, str, str], patch: KubeObject) -> None:
+    """Merge the patch into an Application, if that exists."""
+    if world.objects.peek(*key) is not None:
+        world.objects.merge(*key, patch)
         world.timeline.notify_watchers()
 
 
@@ -245,7 +271,7 @@ def _refresh_application_status(world: World, application: KubeObject) -> None:
     pod = world.objects.peek("Pod", get_argocd_namespace(world.layout), _CONTROLLER_POD)
     is_running = pod is not None and pod["status"].get("phase") == "Running"
     if (
-        application["metadata"]["name"] == _get_root_key(world)[2]
+        get_object_key(application) in {_get_root_key(world), _get_owner_key(world)}
         and "status" in application
         and world.gitops.reconciles
         and is_running

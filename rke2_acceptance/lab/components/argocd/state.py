@@ -1,6 +1,7 @@
 """The state of Argo CD in the lab."""
 
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 from rke2_acceptance.lab.api.objects import KubeObject
@@ -26,6 +27,9 @@ class ArgoCdState:
     server_version: str = ARGOCD_VERSION
     # Whether the operator has a valid session.
     logged_in: bool = True
+    # Whether the lab's operator logs in again, and where that is recorded for later runs.
+    operator_renews_login: bool = False
+    login_directory: Path | None = None
     # The state and the message that the server reports for the repository.
     connection_state: tuple[str, str] = ("Successful", "")
     # Whether the server reports an old result without contacting the repository.

@@ -5,11 +5,24 @@ python := .venv/bin/python
 # More workers than cores pay off, because many selftests wait for the lab.
 selftests = .ci/selftests selftests -n 4 --dist=worksteal $(if $(JUNIT),--junitxml='$(JUNIT)')
 
+# The stages of check-all. In the name of a lab's stage, a plus sign joins two that share one lab.
+lab_stages := $(addprefix machines-,preflight first-contact ssh health ceph-storage upgrade \
+	pod-health pod-network pod-causes pod-charts pod-outage pod-kubeconfig hardened roll-checks \
+	pod-upgrade controller all-faults restore-takeover restore-replace restore-late-boot keep-data \
+	keep-data-killed restore-new-servers+restore-overwrite rollback seal freeze)
+benchmarks := $(addprefix bench-,tools cold_start whole_runs health page_load batches preflight \
+	own_gates health_history health_pods health_api_only discovery upgrade network backup)
+extended := $(addprefix extended-,cli cluster compat components drills lab operations project \
+	records scenarios session)
+STAGES ?= rehearse check site test-ci $(extended) machines firewalls $(lab_stages) $(benchmarks)
+run_stages = $(python) .ci/stages.py $(if $(MINUTES),--minutes='$(MINUTES)')
+
 # Keep bytecode files, or every process would recompile the suite and rewrite its assertions.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help rehearse check check-all lint types test external thorough test-rest test-ci machines machines-full bench docs site lock clean stale
+.PHONY: firewalls $(lab_stages) $(benchmarks) $(extended)
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
@@ -22,8 +35,8 @@ check: .venv/.stamp ## run the linters, the type checker and the quick selftests
 	@$(MAKE) --no-print-directory --jobs=2 lint types test
 
 # The parts run in turn, because the machines lab and the benchmarks need the CPUs to themselves.
-check-all: ## as root on Linux: run everything, which takes hours; do this before a release
-	@$(MAKE) --no-print-directory --keep-going --jobs=1 rehearse check site test-rest machines machines-full bench
+check-all: .venv/.stamp ## as root on Linux: run all that has not passed at this commit (MINUTES=60 sets a budget)
+	@$(run_stages) $(STAGES)
 
 lint: .venv/.stamp ## check lint rules and formatting with ruff
 	@.ci/step 'ruff: rules' $(python) -m ruff check .
@@ -47,41 +60,27 @@ test-rest: .venv/.bench ## run the long and the external selftests in one sessio
 test-ci: .venv/.bench ## run test-rest without the cases marked extended, as CI does
 	@.ci/step 'long and external selftests, except the extended ones' $(selftests) -m '(thorough or external) and not extended'
 
+$(extended): extended-%: .venv/.bench
+	@.ci/step 'extended selftests of $*' .ci/selftests selftests/$* -n 4 --dist=worksteal -m extended
+
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines
 
-machines-full: export RKE2_LAB_VERSION ?= v1.36.3+rke2r1
-machines-full: .venv/.bench ## as root on Linux: run the longer tests on the machines lab, which CI leaves out
-	@.ci/step 'paths through real firewalls' .ci/selftests selftests/operations/preflight/real_firewalls.py
-	@.ci/step 'preflight on bare machines' $(python) -m machines acceptance --fault preflight
-	@.ci/step 'the first-contact script' $(python) -m machines acceptance --fault first-contact
-	@.ci/step 'discovery from one SSH login' $(python) -m machines acceptance --fault ssh
-	@.ci/step 'health under real faults' $(python) -m machines acceptance --fault health
-	@.ci/step 'the gates against a real Ceph' $(python) -m machines acceptance --fault ceph-storage
-	@.ci/step 'the upgrade playbook' $(python) -m machines acceptance --fault upgrade
-	@.ci/step 'health on broken pods' $(python) -m machines acceptance --fault pod-health
-	@.ci/step 'the network test under real faults' $(python) -m machines acceptance --fault pod-network
-	@.ci/step 'the causes of real faults' $(python) -m machines acceptance --fault pod-causes
-	@.ci/step 'a failed chart upgrade' $(python) -m machines acceptance --fault pod-charts
-	@.ci/step 'a stopped server on real pods' $(python) -m machines acceptance --fault pod-outage
-	@.ci/step 'health with only a kubeconfig' $(python) -m machines acceptance --fault pod-kubeconfig
-	@.ci/step 'hardened hosts' $(python) -m machines acceptance --fault hardened
-	@.ci/step 'checks between the nodes of a roll' $(python) -m machines acceptance --fault roll-checks
-	@.ci/step 'the upgrade playbook on real pods' $(python) -m machines acceptance --fault pod-upgrade
-	@.ci/step 'the real upgrade controller' $(python) -m machines acceptance --fault controller
-	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
-	@.ci/step 'a restore that a colleague takes over' $(python) -m machines acceptance --fault restore-takeover
-	@.ci/step 'an abandoned and a replaced restore' $(python) -m machines acceptance --fault restore-replace
-	@.ci/step 'old servers that boot during a restore' $(python) -m machines acceptance --fault restore-late-boot
-	@.ci/step 'the data of a survivor' $(python) -m machines acceptance --fault keep-data
-	@.ci/step 'the data of a survivor whose etcd was killed' $(python) -m machines acceptance --fault keep-data-killed
-	@.ci/step 'new servers, and an overwritten restore' $(python) -m machines acceptance --fault restore-new-servers --fault restore-overwrite
-	@.ci/step 'the rollback of an upgrade' $(python) -m machines acceptance --fault rollback
-	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
-	@.ci/step 'the ways out of a FREEZE' $(python) -m machines acceptance --fault freeze
+machines-full: .venv/.stamp ## as root on Linux: run or resume the longer tests on the machines lab, which CI leaves out
+	@$(run_stages) firewalls $(lab_stages)
 
-bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes
-	@.ci/step 'benchmarks' .ci/bench
+firewalls: .venv/.bench
+	@.ci/step 'paths through real firewalls' .ci/selftests selftests/operations/preflight/real_firewalls.py
+
+$(lab_stages): export RKE2_LAB_VERSION ?= v1.36.3+rke2r1
+$(lab_stages): machines-%: .venv/.bench
+	@.ci/step 'machines lab: $*' .ci/machines $(addprefix --fault=,$(subst +, ,$*))
+
+bench: ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes
+	@$(MAKE) --no-print-directory --keep-going --jobs=1 $(benchmarks)
+
+$(benchmarks): bench-%: .venv/.bench
+	@.ci/step 'benchmark: $*' $(python) -m $(patsubst bench.tools,bench,bench.$*)
 
 docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and the API, the inventory's schema, and the guides' transcripts
 	@.ci/step 'digests of the built-in tests' $(python) -m docs.scripts.gate_digests

@@ -72,8 +72,7 @@ class PageTimings:
 def main() -> int:
     """Print the timings of both pages, and return 1 if the long one misses a goal."""
     if find_chromium() is None:
-        print("apply-log.html is not measured: chromium is not installed")
-        return 0
+        return report_goals(["apply-log.html is not measured: chromium is not installed"])
     pages = measure_pages()
     print(format_comparison(pages))
     return report_goals(check_page_goals(pages[-1]))

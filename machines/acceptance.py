@@ -356,9 +356,8 @@ def run_acceptance(*, selected: list[str], keep_lab: bool) -> int:
     """
     started = time.monotonic()
     selection = resolve_selection(selected)
-    directory = dirs.make_private_dir(dirs.get_cache_dir()) / "acceptance"
-    shutil.rmtree(directory, ignore_errors=True)
-    acceptance = AcceptanceRun(dirs.make_private_dir(directory))
+    directory = dirs.make_reports_dir()
+    acceptance = AcceptanceRun(directory)
     try:
         acceptance.run(selection)
     finally:

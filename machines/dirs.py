@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -29,6 +30,21 @@ def get_state_dir() -> Path:
     if override := os.environ.get("RKE2_LAB_STATE"):
         return Path(override).expanduser().resolve()
     return _get_xdg_dir("XDG_STATE_HOME", ".local/state") / "rke2-acceptance" / "machines"
+
+
+def make_reports_dir() -> Path:
+    """Return an empty directory for the reports of an acceptance run.
+
+    A stage of `make check-all` gets one of its own, and a link to it. The directory is outside the
+    checkout, so that the project's pytest settings do not apply to the tests that a stage writes.
+    """
+    cache = make_private_dir(get_cache_dir())
+    if stage_reports := os.environ.get("STAGE_REPORTS"):
+        directory = Path(tempfile.mkdtemp(prefix="acceptance-", dir=cache))
+        Path(stage_reports, "reports").symlink_to(directory)
+        return directory
+    shutil.rmtree(cache / "acceptance", ignore_errors=True)
+    return make_private_dir(cache / "acceptance")
 
 
 def _get_xdg_dir(variable: str, fallback: str) -> Path:

@@ -10,6 +10,7 @@ from machines import dirs, releases
 from machines.errors import LabError
 from machines.faults import FAULTS
 from machines.stages import DEFAULT_FAULTS, Stage, resolve_selection
+from selftests.project.make_targets import list_stage_commands
 
 FAULT_NAMES = {fault.name for fault in FAULTS}
 
@@ -21,7 +22,7 @@ def test_the_default_run_has_the_drills_the_workers_the_restore_real_pods_and_a_
 
 
 def test_the_two_make_targets_together_run_every_stage_and_fault():
-    values = re.findall(r"--fault (\S+)", (dirs.PROJECT_ROOT / "Makefile").read_text())
+    values = re.findall(r"--fault=(\S+)", list_stage_commands("machines-full"))
     assert resolve_selection([]) | resolve_selection(values) == {*Stage, *FAULT_NAMES}
 
 
@@ -56,3 +57,12 @@ def test_undo_is_also_called_mend(command, capsys):
     with pytest.raises(SystemExit):
         cli.main([command, "--help"])
     assert "undo a fault" in capsys.readouterr().out
+
+
+def test_a_run_does_not_delete_the_reports_of_a_stage(tmp_path, monkeypatch):
+    monkeypatch.setenv("RKE2_LAB_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setenv("STAGE_REPORTS", str(tmp_path))
+    (dirs.make_reports_dir() / "output.txt").write_text("evidence")
+    monkeypatch.delenv("STAGE_REPORTS")
+    assert list(dirs.make_reports_dir().iterdir()) == []
+    assert (tmp_path / "reports" / "output.txt").read_text() == "evidence"

@@ -1,5 +1,6 @@
 """CI runs what it promises, and its scripts report problems and propagate exit statuses."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -8,6 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from selftests.project.make_targets import list_stage_commands
 from selftests.project.tree import ROOT
 
 SKIPPED = """\
@@ -99,6 +101,8 @@ def test_ci_leaves_out_only_a_limited_number_of_cases():
     assert 0 < len(left_out) <= MAX_EXTENDED
     listed = (ROOT / "selftests" / "extended.txt").read_text("utf-8").splitlines()
     assert set(listed) - set(left_out) == set(), "extended.txt lists cases that do not exist"
+    in_stages = re.findall(r"selftests/(\w+) .* -m extended", list_stage_commands("check-all"))
+    assert set(in_stages) == {case.split("/")[1] for case in left_out}
 
 
 def test_the_workflow_runs_the_two_commands():

@@ -64,7 +64,7 @@ The tables use the [runbook's words](glossary.md), and `cp01` is the first serve
 | **drill** | The gate disrupts the cluster, and needs `--authorize=NAME`. |
 | **authorized** | The gate prepares a drill, and needs `--authorize=NAME`. |
 | **creates** | The gate creates temporary objects. `-m "not creates"` skips the gate. |
-| **attested** | A person signs off with `--attest=GATE=TEXT --operator=NAME`. |
+| **attested** | A person signs off with `--attest='GATE=TEXT' --operator=NAME`. |
 | **measured or attested** | A person signs off on whatever the suite cannot measure. |
 | **may be deferred** | The verdict is DEFERRED while the cluster is not ready for this gate. |
 | **per node** | The gate has one verdict for each node. |

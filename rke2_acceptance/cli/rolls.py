@@ -29,7 +29,7 @@ _ARGUMENTS: Final = {
     "check": "[--to=VERSION]",
     "next": "[NAME]",
     "node": "NAME",
-    "abandon": "--reason=TEXT",
+    "abandon": "--reason='TEXT'",
 }
 _BEFORE_ARGUMENTS: Final = {"upgrade": "--to=VERSION", "maintenance": "KIND [NODE…]"}
 _COMMON_OPTIONS: Final = (

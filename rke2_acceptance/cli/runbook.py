@@ -181,5 +181,5 @@ def describe_adopt(_step: str | None) -> Help:
         *_TARGET_OPTIONS, "--adopt-details", "--attest", "--operator", "--reports"
     )
     return Help(
-        "adopt PHASES --by=NAME --record=WHERE [OPTIONS]", _ADOPT_HELP, options, words=PHASES
+        "adopt PHASES --by=NAME --record='WHERE' [OPTIONS]", _ADOPT_HELP, options, words=PHASES
     )

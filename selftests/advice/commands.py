@@ -35,8 +35,8 @@ class Command:
     def parse(cls, text):
         """Return the command whose arguments a shell would read from the text."""
         for placeholder, value in _PLACEHOLDERS.items():
-            text = text.replace(placeholder, value.replace(" ", "\0"))
-        return cls(tuple(word.replace("\0", " ") for word in shlex.split(text)))
+            text = text.replace(placeholder, value)
+        return cls(tuple(shlex.split(text)))
 
     @property
     def options(self):

@@ -143,7 +143,7 @@ class Site:
         assert commands, f"no command is advised:\n{screen}"
         line = commands[choice].replace("NAME", self.operator)
         line = line.replace("where it is written down", "the operations log")
-        self.run(re.sub(r"--attest=(\S+)=TEXT", self._attest, line))
+        self.run(re.sub(r"'--attest=(\S+)=TEXT'", self._attest, line))
         return line.partition(" --reports")[0]
 
     def _attest(self, match):

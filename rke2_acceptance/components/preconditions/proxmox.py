@@ -360,7 +360,7 @@ def require_inaccessible_vms_attested(
         name for name in inaccessible if name not in tokens and name not in by_id
     ):
         message = f"the attestation by {attestation.name} does not name {missing}"
-        hint = "on its Proxmox node: qm listsnapshot VMID; then name each VM in --attest=0.6=…"
+        hint = "on its Proxmox node: qm listsnapshot VMID; then name each VM in --attest='0.6=…'"
         raise InconclusiveError(
             Finding(message, where=missing, hint=hint, code=FindingCode.ATTESTATION_REJECTED)
         )

@@ -220,7 +220,7 @@ def check_roll_age(ctx: _Context) -> Iterator[Finding]:
             urgency=Urgency.AT_RISK,
             expected=f"expected it to end within {limit / 3600:g} hours",
             diagnose=(_format_command(roll, "status"),),
-            fix=(f"Finish it, or close it: {_format_command(roll, 'abandon --reason=TEXT')}",),
+            fix=("Finish it, or close it: " + _format_command(roll, "abandon --reason='TEXT'"),),
         )
 
 

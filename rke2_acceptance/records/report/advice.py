@@ -30,7 +30,7 @@ from rke2_acceptance.records.report import drill_advice
 from rke2_acceptance.records.report.drill_advice import needs_escalation
 from rke2_acceptance.records.report.due_gates import DueRun, describe_attestations, list_due_runs
 from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
-from rke2_acceptance.records.report.subcommands import use_subcommand
+from rke2_acceptance.records.report.subcommands import join_command, use_subcommand
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -243,7 +243,7 @@ def make_command_formatter(
     """Return a function that turns options into a command for the last run's cluster."""
     target = get_last_target_options(log, for_gates=for_gates, api_only=api_only)
     last_arguments = _find_last_command(log.lines).split()[1:]
-    return lambda *options: shlex.join(
+    return lambda *options: join_command(
         [COMMAND.gates, *use_subcommand(options, last_arguments), *target]
     )
 

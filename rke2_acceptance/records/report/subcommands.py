@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.workstation.installation import COMMAND, COMMAND_NAME
@@ -10,6 +11,12 @@ from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+
+
+def join_command(arguments: Sequence[str]) -> str:
+    """Return a command line that still works when a sentence replaces its placeholder TEXT."""
+    words = map(shlex.quote, arguments)
+    return " ".join(f"'{word}'" if word.endswith("=TEXT") else word for word in words)
 
 
 def use_subcommand(options: Sequence[str], last_arguments: Sequence[str]) -> Sequence[str]:

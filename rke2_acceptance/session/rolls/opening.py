@@ -102,7 +102,7 @@ def _require_same_roll(request: RollRequest, roll: Roll) -> None:
     raise pytest.UsageError(
         f"{_describe(roll)}. {problem}.\n"
         f"To see how it continues: {request.format_command('status')}\n"
-        f"To close it: {request.format_command('abandon --reason=TEXT')}"
+        "To close it: " + request.format_command("abandon --reason='TEXT'")
     )
 
 

@@ -175,7 +175,7 @@ def _check_options(given: Mapping[str, Any], command: str, action: str) -> Itera
     if action != "before" and len(nodes) > 1:
         yield "it takes one node at a time"
     if action == "abandon" and "--reason" not in given:
-        yield "say why, with --reason=TEXT"
+        yield "say why, with --reason='TEXT'"
     yield from _check_subject(given, command, action)
     if "--parallel" in given:
         yield from _check_parallel(given["--parallel"], given.get("--kind", RollKind.UPGRADE))

@@ -25,7 +25,9 @@ from selftests.records.applylog.log_builder import (
 
 IDENTITY = "ab" * 32
 ATTEST_OPTIONS = " ".join(
-    f"--attest={gate.id}=TEXT" for gate in gates.list_phase_gates(gates.Phase.ZERO) if gate.attested
+    f"'--attest={gate.id}=TEXT'"
+    for gate in gates.list_phase_gates(gates.Phase.ZERO)
+    if gate.attested
 )
 ATTEST_OPTIONS += " --operator=NAME"
 CONTROL_PLANES = ("rke-cp01", "rke-cp02", "rke-cp03")

@@ -3,10 +3,11 @@
 Each `release-*.tar.xz` holds `api.txt`, which lists the names, the calls and the attributes of
 results that the release offered. Those of 0.1 and 0.2 also hold its `tests/` and its examples.
 `imports-0.4.txt` lists the other names that the `tests/` of 0.4 imported. Later releases promise
-only `rke2_acceptance.api` and the fixtures.
+only `rke2_acceptance.api` and the fixtures, and that the paths in `modules-0.6.txt.xz` import.
 """
 
 import inspect
+import lzma
 import runpy
 import shutil
 from importlib import import_module
@@ -66,6 +67,14 @@ def test_the_imports_of_the_tests_of_0_4():
     for line in (HERE / "imports-0.4.txt").read_text().splitlines():
         module, name = line.split()
         exec(f"from {module} import {name}", {})
+
+
+@pytest.mark.thorough
+def test_the_module_paths_of_0_6():
+    names = lzma.decompress((HERE / "modules-0.6.txt.xz").read_bytes()).decode().split()
+    assert "rke2_acceptance.roll_checks.startup.tokens" in names
+    for name in names:
+        import_module(name)
 
 
 @pytest.mark.thorough

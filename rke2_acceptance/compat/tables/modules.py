@@ -60,6 +60,13 @@ MODULES: Final[dict[str, str | tuple[str, ...]]] = {
     "reach.asker": "cluster.transport.remote_client",
     "reach.copying": "cluster.transport.copy_plan",
     "operations.network.iproute": "cluster.queries.host.iproute",
+    "operations.roll_checks.startup.nodes": (
+        "operations.roll_checks.disruption",
+        "operations.disruption.settings",
+    ),
+    "operations.roll_checks.startup.prerequisites": "operations.roll_checks.disruption",
+    "operations.roll_checks.startup.settings": "operations.roll_checks.disruption",
+    "operations.roll_checks.startup.tokens": "operations.roll_checks.disruption",
     "procedures.rolls.checks": "operations.roll_checks",
     "procedures.rolls.checks.startup.node_password": "operations.roll_checks.disruption",
     "procedures.rolls.checks.startup.prerequisites": "operations.roll_checks.disruption",

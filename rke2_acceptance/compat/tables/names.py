@@ -16,6 +16,10 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     },
     "procedures.rolls.checks.startup.node_password": {"check_node_passwords": "check_rejoin"},
     "procedures.rolls.checks.startup.tokens": {"check_tokens": "check_rejoin"},
+    "operations.roll_checks.startup.tokens": {
+        "check_node_passwords": "check_rejoin",
+        "check_tokens": "check_rejoin",
+    },
     "asking.clock": {"CLOCK": "CLOCK_COMMAND"},
     "asking.fields": {"parsed": "parse_json"},
     "asking.findings": {

@@ -196,7 +196,9 @@ def _build_part_tables(world: World) -> dict[str, Any]:
     if not layout.has(Part.RUNBOOK_SITE):
         return _drop_empty(tables | {"names": names})
     if layout.has(Part.CEPH):
-        names |= {"ceph_secret": storage.CSI_SECRET[1], "rbd_host": layout.admin_host.name}
+        names["ceph_secret"] = storage.CSI_SECRET[1]
+    if layout.has(Part.CEPH) and world.storage.has_rbd_host:
+        names["rbd_host"] = layout.admin_host.name
     if layout.has(Part.CEPH) and layout.gateway:
         tables["ceph"] = {
             "monitors": list(world.ceph_lan.monitor_ports),

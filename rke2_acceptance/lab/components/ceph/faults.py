@@ -209,6 +209,12 @@ def inject_leftover_images(world: World, *, trash: bool = False) -> None:
     world.storage.retains_images, world.storage.moves_images_to_trash = not trash, trash
 
 
+@fault("no-rbd-host", "others manage Ceph, so the inventory has no `names.rbd_host`")
+def inject_no_rbd_host(world: World) -> None:
+    """Leave the login to Ceph out of the inventory, so that F2.d must be attested."""
+    world.storage.has_rbd_host = False
+
+
 @fault("volumes-are-no-rbd", "pods mount this device for their claims, for example tmpfs")
 def inject_non_rbd_volumes(world: World, device: str = "tmpfs") -> None:
     """Back volumes with a device that can be written and read but is not on Ceph."""

@@ -54,6 +54,7 @@ class StorageState:
     retains_volumes: bool = False
     loses_data: bool = False
     rbd_fails: bool = False
+    has_rbd_host: bool = True
     logs_transient_errors: bool = False
     cleanup_fails: bool = False
     logging_disabled: bool = False

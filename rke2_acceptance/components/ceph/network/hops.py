@@ -178,8 +178,8 @@ def check_traces_use_gateway(
 ) -> Findings:
     """Return a finding for each trace that does not go through the gateway to the monitor.
 
-    Hop 1 must be the next hop of the node's route and an address of the gateway. Hop 2 must be the
-    monitor.
+    The next hop of the node's route and hop 1 must be addresses of the gateway. They may differ,
+    because Linux replies from an interface's primary address. Hop 2 must be the monitor.
     """
     gateway_addresses = {address for interface in interfaces for address in interface.addresses}
     routes_by_host = {routes.host: routes for routes in node_routes}
@@ -212,10 +212,14 @@ def _check_trace(
     else:
         if route.gateway not in gateway_addresses:
             yield f"the route to {monitor} goes through {route.gateway}, not through the gateway"
-        yield from _check_gateway_then_monitor(trace.hops, str(route.gateway), str(monitor))
+        yield from _check_gateway_then_monitor(
+            trace.hops, set(map(str, gateway_addresses)), str(monitor)
+        )
 
 
-def _check_gateway_then_monitor(hops: tuple[Hop, ...], gateway: str, monitor: str) -> Problems:
+def _check_gateway_then_monitor(
+    hops: tuple[Hop, ...], gateway_addresses: set[str], monitor: str
+) -> Problems:
     """Yield a problem unless hop 1 is the gateway and hop 2 is the monitor."""
     hint = f"on that node: traceroute -n {monitor}"
     make_finding = partial(
@@ -227,13 +231,13 @@ def _check_gateway_then_monitor(hops: tuple[Hop, ...], gateway: str, monitor: st
         yield Unknown(
             make_finding(
                 f"hop 1 to {monitor} does not reply",
-                expected=f"must be {gateway}",
+                expected="must be an address of the gateway",
                 may_be_effect=True,
             )
         )
-    elif first != (gateway,):
+    elif not gateway_addresses.issuperset(first):
         yield make_finding(
-            f"hop 1 to {monitor} is {' '.join(first)}", expected=f"must be {gateway}"
+            f"hop 1 to {monitor} is {' '.join(first)}", expected="must be an address of the gateway"
         )
     if not second and (monitor,) in later:
         hint = "wait and retry: the monitor may be rate-limiting its replies"
@@ -242,5 +246,6 @@ def _check_gateway_then_monitor(hops: tuple[Hop, ...], gateway: str, monitor: st
         )
     elif second != (monitor,):
         yield make_finding(
-            f"hop 2 is not the monitor {monitor}", may_be_effect=second in {(), (gateway,)}
+            f"hop 2 is not the monitor {monitor}",
+            may_be_effect=gateway_addresses.issuperset(second),
         )

@@ -181,8 +181,7 @@ F1_GATES: tuple[Gate, ...] = (
         depends_on=("F0.apply",),
         deviation=(
             f"{_ALL_NODES_DEVIATION}; the runbook gives both 10.72.0.1 and 10.72.0.2 as the "
-            "gateway's address; the gate accepts any address of the gateway as the first hop, if "
-            "the node's route points to that address; "
+            "gateway's address; the gate accepts any address of the gateway as the first hop; "
             "three probes are sent at a time, since a monitor may rate-limit its "
             "replies; tracepath is used where traceroute gives no usable result"
         ),

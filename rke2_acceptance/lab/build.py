@@ -101,7 +101,6 @@ def build_world_before_ceph(seed: Seed, layout: Layout, phase: Phase) -> World:
     """Return a healthy world that has skipped phase F, although its inventory describes Ceph."""
     world = build_world(seed, replace(layout, parts=layout.parts - {Part.CEPH}), phase)
     world.layout = layout
-    world.ceph_lan.routing_enabled = False
     world.ceph_lan.has_interface = False
     return world
 

@@ -38,6 +38,7 @@ from rke2_acceptance.lab.api.objects import (
     get_object_key,
     register_resource_type,
 )
+from rke2_acceptance.lab.components.ceph.faults import inject_checkout_behind
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.faults.registry import FaultError
 from rke2_acceptance.lab.model.phase import Phase
@@ -287,6 +288,8 @@ class Scenario:
         """Apply the faults, then the object changes, then the replies, which take precedence."""
         for change in self.changes:
             change(world)
+        if any(file.git == "unfilled" for file in self.files):
+            inject_checkout_behind(world, "both", "csi")
         world.replies[:0] = self.replies
 
 

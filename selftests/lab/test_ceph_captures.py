@@ -67,6 +67,6 @@ def test_git_reports_when_ceph_routing_was_enabled():
     world = world_at("f")
     host, path = next(iter(world.operations.repositories))
     line = f"git -C {path} log -1 --format=%ct -G'^natgw_ceph_routing_enabled:' HEAD"
-    assert 0 < int(ask(world, host, line).out) < world.seed.created_at.timestamp()
-    result = ask(world_at("f", "ceph-not-flipped"), host, line)
-    assert (result.rc, result.out, result.known) == (0, "", True)
+    enabled_at = int(ask(world, host, line).out)
+    introduced_at = int(ask(world_at("f", "ceph-not-flipped"), host, line).out)
+    assert 0 < introduced_at < enabled_at

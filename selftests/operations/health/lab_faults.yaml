@@ -199,6 +199,8 @@ not_breaking:
       [rke2-version, etcd-version, node-upgraded, removed-api-in-use, drain-forbidden]
   - reason: This is a setting of the lab or the inventory, or a building block of scenarios.
     faults: [limit, pace, accepted, file-on-host]
+  - reason: This is a healthy variation, which only the gates of phase F can see.
+    faults: [checkout-behind, gateway-second-address]
   - reason: This is a precondition of the bring-up, on the bastion or on Proxmox.
     faults:
       [ops-checkout, ops-hosts-json-missing, ops-tool-version, ops-kubeconfig-mode, left-in-tmp,

@@ -9,12 +9,17 @@ from rke2_acceptance.lab.api.objects import build_object, format_timestamp
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
 from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.ceph.storage import CSI_SECRET, STORAGE_CLASS
+from rke2_acceptance.lab.components.preconditions.checkouts import (
+    COMMITS_SINCE,
+    build_infrastructure_history,
+)
 from rke2_acceptance.lab.faults.registry import (
     FaultError,
     fault,
     register_simple_fault,
     require_choice,
 )
+from rke2_acceptance.lab.model.host import InterfaceAddress
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
@@ -119,7 +124,34 @@ def _add_waiting(world: World, kind: str, spec: object, status: Mapping[str, obj
 @fault("ceph-not-flipped", "the reviewed branch does not enable the gateway's Ceph routing yet")
 def inject_ceph_routing_disabled(world: World) -> None:
     """Disable Ceph routing in Git and remove the gateway's Ceph interface."""
-    world.ceph_lan.routing_enabled = world.ceph_lan.has_interface = False
+    inject_checkout_behind(world, "both")
+    world.ceph_lan.has_interface = False
+
+
+@fault("checkout-behind", "the checkout on the bastion, the workstation or both lacks a change")
+def inject_checkout_behind(world: World, where: str = "bastion", lacks: str = "routing") -> None:
+    """Go back to before the commit that enables `routing`, or that fills in the `csi` settings."""
+    require_choice("where", where, ("bastion", "workstation", "both"))
+    count = COMMITS_SINCE[require_choice("lacks", lacks, COMMITS_SINCE)]
+    if where != "bastion":
+        world.operations.workstation_missing_commits = count
+    if where != "workstation":
+        commits = build_infrastructure_history(world.layout).commits[:-count]
+        for repository in world.operations.repositories.values():
+            repository.parents = dict(zip(commits, [None, *commits], strict=False))
+            repository.head = commits[-1]
+            repository.origin_main = commits[-1]
+
+
+@fault("gateway-second-address", "the nodes route through a second address of the gateway")
+def inject_gateway_second_address(world: World, address: str = "10.72.0.1") -> None:
+    """Add the address. As on Linux, the gateway still answers a traceroute from its first one."""
+    gateway = world.layout.gateway
+    if gateway is None:
+        raise FaultError("this cluster has no gateway")
+    prefix_length = world.layout.get_subnet(gateway.address).prefixlen
+    world.hosts[gateway.name].addresses.append(InterfaceAddress(address, prefix_length))
+    world.ceph_lan.second_lan_address = address
 
 
 @fault("ceph-address-claimed", "another machine answers ARP for the gateway's address")

@@ -28,8 +28,8 @@ OSD_PORTS = (6800, 6801)
 class CephLan:
     """The state of the Ceph network and of the gateway's connection to it."""
 
-    # Whether the reviewed branch enables the gateway's Ceph routing.
-    routing_enabled: bool = False
+    # A second address of the gateway in the node LAN, through which the nodes route.
+    second_lan_address: str = ""
     # Whether the gateway has its third NIC, with an address.
     has_interface: bool = False
     # Whether that NIC is up but has no link.
@@ -68,8 +68,7 @@ class CephLan:
     @classmethod
     def from_phase(cls, phase: Phase) -> CephLan:
         """Return the state that the runbook has produced by this phase."""
-        is_applied = phase.has_reached(Phase.F)
-        return cls(routing_enabled=is_applied, has_interface=is_applied)
+        return cls(has_interface=phase.has_reached(Phase.F))
 
     def is_monitor_powered_off(self, target: str) -> bool:
         """Return whether the gateway can tell that the monitor at this address is off."""
@@ -131,7 +130,8 @@ def get_lan_interface(world: World, host: Host) -> str:
 def list_routes(world: World, host: Host) -> list[dict[str, object]]:
     """Return the host's main routing table as `ip -j -4 route` lists it."""
     lan, link = world.ceph_lan, {"protocol": "kernel", "scope": "link"}
-    host_address, router = host.machine.address, get_router_address(world, host)
+    host_address = host.machine.address
+    router = lan.second_lan_address or get_router_address(world, host)
     subnet = world.layout.get_subnet(host_address)
     interface = get_lan_interface(world, host)
     via, device = ("203.0.113.1", WAN_INTERFACE) if is_gateway(host) else (router, interface)

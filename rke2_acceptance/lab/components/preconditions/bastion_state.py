@@ -37,6 +37,11 @@ class GitRepository:
     assume_unchanged: list[str] = field(default_factory=list)
     shallow: bool = False
 
+    def list_ancestors(self, commit: str) -> list[str]:
+        """Return the commit and its ancestors, newest first."""
+        parent = self.parents.get(commit)
+        return [commit, *(self.list_ancestors(parent) if parent else ())]
+
     def resolve_revision(self, name: str) -> str | None:
         """Return the commit that the name refers to, or None if it is unknown or ambiguous."""
         refs = {"HEAD": self.head, "origin/main": self.origin_main, "main": self.head}
@@ -52,6 +57,8 @@ class BastionState:
 
     # The key is the host name and the directory.
     repositories: dict[tuple[str, str], GitRepository] = field(default_factory=dict)
+    # How many of the newest commits the workstation's infrastructure checkout has not pulled.
+    workstation_missing_commits: int = 0
     # The releases that Helm finds in the cluster.
     releases: list[HelmRelease] = field(default_factory=list)
     # The version that each program reports.

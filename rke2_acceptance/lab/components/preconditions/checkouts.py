@@ -13,6 +13,7 @@ from rke2_acceptance.lab.components.argocd.manifest import (
     ARGOCD_MANIFEST_PATH,
     build_argocd_manifest,
 )
+from rke2_acceptance.lab.components.ceph.network import GATEWAY_CEPH_ADDRESS
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
 from rke2_acceptance.lab.model.layout import Layout
 
@@ -34,6 +35,8 @@ GROUP_VAR_NAMES = {
 
 All names but the last are made up.
 """
+COMMITS_SINCE = {"routing": 2, "csi": 1}
+"""How many commits a checkout lacks if it was last pulled before each change of phase F."""
 _CONFIG_TASK = "- name: Create the configuration\n  ansible.builtin.template:\n"
 _DIRECTORY_TASK = "- name: Create the folder\n  ansible.builtin.file:\n    mode: '0750'\n"
 
@@ -44,37 +47,37 @@ class GitHistory:
     def __init__(self, files_by_message: dict[str, dict[str, str]], required_commit: int) -> None:
         # The oldest commit comes first.
         self.commits: list[str] = []
+        self.commit_times: list[int] = []
         self._objects: dict[str, bytes] = {}
-        self._files_by_commit: list[dict[str, bytes]] = []
+        self.files_by_commit: list[dict[str, bytes]] = []
         files, parent = dict[str, bytes](), ""
         for hour, (message, added) in enumerate(files_by_message.items()):
             files = files | {path: text.encode() for path, text in added.items()}
-            signature, tree = (
-                f"{_AUTHOR} {_FIRST_COMMIT_EPOCH + 3600 * hour} +0000",
-                self._store_tree(files).hex(),
-            )
+            self.commit_times.append(_FIRST_COMMIT_EPOCH + 3600 * hour)
+            signature = f"{_AUTHOR} {self.commit_times[-1]} +0000"
+            tree = self._store_tree(files).hex()
             text = f"tree {tree}\n{parent}author {signature}\ncommitter {signature}\n\n{message}\n"
             self.commits.append(self._store_object("commit", text.encode()).hex())
-            self._files_by_commit.append(files)
+            self.files_by_commit.append(files)
             parent = f"parent {self.commits[-1]}\n"
         # A checkout must contain this commit.
         self.required_commit = self.commits[required_commit]
 
-    def check_out(self, folder: Path, state: str) -> None:
+    def check_out(self, folder: Path, state: str, missing_commits: int = 0) -> None:
         """Write a clone of the main branch in the given state, or a correct one if it is empty."""
-        head_index = {"behind": self.commits.index(self.required_commit) - 1, "unfilled": -2}.get(
-            state, -1
-        )
+        head_index = -1 - missing_commits
+        if state == "behind":
+            head_index = self.commits.index(self.required_commit) - 1
         texts = {"HEAD": "ref: refs/heads/main", "config": _GIT_CONFIG}
         texts["refs/heads/main"] = self.commits[head_index]
         if state != "unfetched":
             texts["refs/remotes/origin/main"] = self.commits[-2 if state == "unreviewed" else -1]
         files = {f".git/{name}": f"{text}\n".encode() for name, text in texts.items()}
-        files[".git/index"] = self._build_index(self._files_by_commit[head_index])
+        files[".git/index"] = self._build_index(self.files_by_commit[head_index])
         for digest, content in self._objects.items():
             files[f".git/objects/{digest[:2]}/{digest[2:]}"] = zlib.compress(content, 1)
         (folder / ".git/info").mkdir(parents=True, exist_ok=True)
-        for path, content in (files | self._files_by_commit[head_index]).items():
+        for path, content in (files | self.files_by_commit[head_index]).items():
             (folder / path).parent.mkdir(parents=True, exist_ok=True)
             (folder / path).write_bytes(content)
 
@@ -116,7 +119,7 @@ class GitHistory:
         return body + hashlib.sha1(body, usedforsecurity=False).digest()
 
 
-def _render_group_vars(layout: Layout) -> str:
+def _render_group_vars(layout: Layout, ceph_address: str = "") -> str:
     """Return the Ansible group variables that describe the cluster."""
     names = "".join(f"  - {name}\n" for name in layout.tls_san)
     return f"""\
@@ -126,8 +129,8 @@ rke2_server_url: "https://{layout.join_endpoint}"
 rke2_cluster_cidr: {layout.pod_cidr}
 rke2_service_cidr: {layout.service_cidr}
 rke2_tls_san:
-{names}natgw_ceph_routing_enabled: false
-natgw_ceph_address: ""
+{names}natgw_ceph_routing_enabled: {"true" if ceph_address else "false"}
+natgw_ceph_address: "{ceph_address}"
 """
 
 
@@ -154,10 +157,11 @@ def _build_ceph_csi_files(cluster_id: str, monitor: str) -> dict[str, str]:
 @cache
 def build_infrastructure_history(layout: Layout | None = None) -> GitHistory:
     """Return the history of the infrastructure repository (runbook, STEP 0; handbook 2.1)."""
+    layout = layout or Layout.from_node_count(3)
     first = {
         ".gitignore": _GITIGNORE,
         "ansible/playbooks/cilium.yml": "---\n",
-        GROUP_VARS_PATH: _render_group_vars(layout or Layout.from_node_count(3)),
+        GROUP_VARS_PATH: _render_group_vars(layout),
     }
     commits = {
         "Add the Cilium addon": first,
@@ -171,6 +175,9 @@ def build_infrastructure_history(layout: Layout | None = None) -> GitHistory:
             ARGOCD_MANIFEST_PATH: build_argocd_manifest(),
         },
         "Add the CSI driver": _build_ceph_csi_files("<cluster-id>", "<MONValue1>"),
+        "Route the nodes to Ceph": {
+            GROUP_VARS_PATH: _render_group_vars(layout, GATEWAY_CEPH_ADDRESS)
+        },
         "Name the Ceph cluster": _build_ceph_csi_files(CEPH_FSID, "192.168.96.10:6789"),
     }
     return GitHistory(commits, required_commit=2)

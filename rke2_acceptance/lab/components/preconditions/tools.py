@@ -5,8 +5,10 @@ pve-guest-common, the printer of `qm config` in qemu-server, and `load_config` f
 """
 
 import posixpath
+import re
 from collections.abc import Iterator
 from datetime import timedelta, timezone
+from typing import NamedTuple
 
 from rke2_acceptance.lab.components.preconditions import checkouts
 from rke2_acceptance.lab.components.preconditions.bastion_state import GitRepository
@@ -19,7 +21,6 @@ from rke2_acceptance.lab.tools.call import (
     parse_arguments,
 )
 
-_CEPH_ROUTING_VARIABLE = "natgw_ceph_routing_enabled"
 _FATAL_EXIT_CODE = 128
 
 # Perl's die exits with errno, which is ENOENT after a missing configuration file.
@@ -29,7 +30,7 @@ _LOCAL_TIMEZONE = timezone(timedelta(hours=2))
 
 
 async def git(call: Invocation) -> int:
-    """Simulate `git [-C PATH] rev-parse|merge-base|status|ls-files|grep|log …`."""
+    """Simulate `git [-C PATH] rev-parse|merge-base|status|ls-files|ls-tree|show|grep|log …`."""
     if call.arguments == ("--version",):
         call.print_lines("git version 2.43.0")
         return 0
@@ -44,12 +45,21 @@ async def git(call: Invocation) -> int:
     if repository is None or not call.files.exists(f"{directory}/.git"):
         text = "fatal: not a git repository (or any of the parent directories): .git"
         return call.fail(text, _FATAL_EXIT_CODE)
-    match options.positional:
+    return _run_subcommand(call, repository, options.positional)
+
+
+def _run_subcommand(call: Invocation, repository: GitRepository, arguments: list[str]) -> int:
+    """Simulate a subcommand of git in a checkout, and return its exit status."""
+    match arguments:
         case ["rev-parse", name] | ["rev-parse", "--verify", name] if not name.startswith("-"):
             return _run_rev_parse(call, repository, name)
         case ["merge-base", "--is-ancestor", old, new]:
             return _run_merge_base(call, repository, old, new)
-    for line in _generate_output_lines(call.world, repository, options.positional):
+        case ["merge-base", first, second]:
+            return _print_common_ancestor(call, repository, first, second)
+        case ["show", name] if ":" in name:
+            return _run_show(call, repository, name)
+    for line in _generate_output_lines(call.world, repository, arguments):
         call.print_lines(line)
     return 0
 
@@ -79,22 +89,57 @@ def _run_merge_base(
             f"fatal: Not a valid commit name {descendant if ancestor_id else ancestor}",
             _FATAL_EXIT_CODE,
         )
-    while commit and commit != ancestor_id:
-        commit = repository.parents.get(commit)
-    return int(commit != ancestor_id)
+    return int(ancestor_id not in repository.list_ancestors(commit))
+
+
+def _print_common_ancestor(call: Invocation, repository: GitRepository, *names: str) -> int:
+    """Simulate `git merge-base` for two revisions and return its exit status."""
+    histories = []
+    for name in names:
+        if not (commit := repository.resolve_revision(name)):
+            return call.fail(f"fatal: Not a valid object name {name}", _FATAL_EXIT_CODE)
+        histories.append(repository.list_ancestors(commit))
+    common = [commit for commit in histories[0] if commit in histories[1]]
+    call.print_lines(*common[:1])
+    return int(not common)
+
+
+def _run_show(call: Invocation, repository: GitRepository, name: str) -> int:
+    """Simulate `git show REVISION:PATH` and return its exit status."""
+    revision, _, path = name.partition(":")
+    files = _list_commits(call.world, repository, revision)[-1].files
+    if path not in files:
+        return call.fail(f"fatal: path '{path}' does not exist in '{revision}'", _FATAL_EXIT_CODE)
+    call.print_lines(*files[path].decode().splitlines())
+    return 0
+
+
+class _Commit(NamedTuple):
+    """A commit of the infrastructure repository, with all of its files."""
+
+    id: str
+    time: int
+    files: dict[str, bytes]
+
+    def grep(self, pattern: str) -> list[str]:
+        """Return the lines of the group variables that match the pattern."""
+        lines = self.files[checkouts.GROUP_VARS_PATH].decode().splitlines()
+        return [line for line in lines if re.search(pattern, line)]
+
+
+def _list_commits(world: World, repository: GitRepository, revision: str) -> list[_Commit]:
+    """Return the reviewed commits up to a revision, oldest first."""
+    if not (newest := repository.resolve_revision(revision)):
+        raise UsageError(f"fatal: bad revision '{revision}'", _FATAL_EXIT_CODE)
+    history = checkouts.build_infrastructure_history(world.layout)
+    commits = map(_Commit, history.commits, history.commit_times, history.files_by_commit)
+    return [commit for commit in commits if commit.id in repository.list_ancestors(newest)]
 
 
 def _generate_output_lines(
     world: World, repository: GitRepository, arguments: list[str]
 ) -> Iterator[str]:
     """Yield the output of the supported git commands that always succeed."""
-    lan = world.ceph_lan
-    # Ceph routing is never enabled while a lab runs, and no lab starts before its seed is created,
-    # so the commit can be dated just before the seed.
-    routing_commit = {
-        "--format=%H": repository.head,
-        "--format=%ct": int(world.seed.created_at.timestamp()) - 60,
-    }
     match arguments:
         case ["rev-parse", "--is-shallow-repository"]:
             yield str(repository.shallow).lower()
@@ -108,14 +153,18 @@ def _generate_output_lines(
             yield from (line for line in repository.changes if untracked or line[:2] != "??")
         case ["ls-files", "-v"]:
             yield from ("H ansible/playbooks/cilium.yml", *repository.assume_unchanged)
-        case ["grep", "-h", "-e", "^natgw_ceph_", "HEAD", "--", checkouts.GROUP_VARS_PATH]:
-            yield f"{_CEPH_ROUTING_VARIABLE}: {str(lan.routing_enabled).lower()}"
-            yield f'natgw_ceph_address: "{lan.gateway_address if lan.routing_enabled else ""}"'
-        case ["log", "-1", log_format, pattern, *_] if (
-            log_format in routing_commit and pattern == f"-G^{_CEPH_ROUTING_VARIABLE}:"
-        ):
-            if lan.routing_enabled:
-                yield str(routing_commit[log_format])
+        case ["ls-tree", "-r", "--name-only", revision, "--", *directories]:
+            files = _list_commits(world, repository, revision)[-1].files
+            yield from sorted(path for path in files if path.startswith(tuple(directories)))
+        case ["grep", "-h", "-e", pattern, revision, "--", checkouts.GROUP_VARS_PATH]:
+            yield from _list_commits(world, repository, revision)[-1].grep(pattern)
+        case ["log", "-1", log_format, option, revision, *_] if option.startswith("-G"):
+            commits = _list_commits(world, repository, revision)
+            # The lab never reverts a line, so the first commit that has it is its last change.
+            lines = commits[-1].grep(option[2:])
+            commit = next(commit for commit in commits if commit.grep(option[2:]) == lines)
+            template = log_format.removeprefix("--format=")
+            yield template.replace("%H", commit.id).replace("%ct", str(commit.time))
         case ["log", "--oneline", "-1"]:
             yield f"{repository.head[:7]} (HEAD -> main, origin/main) The commit's subject"
         case _:

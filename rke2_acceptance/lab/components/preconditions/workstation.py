@@ -41,11 +41,12 @@ def create_workstation(
     (folder / TMP_DIR).mkdir(mode=0o700, exist_ok=True)
     files = tuple(files)
     states = {file.path: file.git for file in files if file.git}
-    for name, history in (
-        (INFRASTRUCTURE_DIR, checkouts.build_infrastructure_history(world.layout)),
-        (DOCS_DIR, checkouts.build_docs_history()),
-    ):
-        history.check_out(folder / name, states.get(name, ""))
+    checkouts.build_infrastructure_history(world.layout).check_out(
+        folder / INFRASTRUCTURE_DIR,
+        states.get(INFRASTRUCTURE_DIR, ""),
+        world.operations.workstation_missing_commits,
+    )
+    checkouts.build_docs_history().check_out(folder / DOCS_DIR, states.get(DOCS_DIR, ""))
     _write_file(folder / NODE_TOKEN_PATH, f"{get_join_secret(world)}\n")
     _write_file(folder / HOSTS_JSON_PATH, _render_hosts_json(world, folder, bastion_port))
     _write_file(

@@ -1,0 +1,178 @@
+"""Reads settings from the infrastructure checkout whose main is ahead.
+
+The playbooks of phase F can run from the workstation or from the bastion, so an operator may have
+pulled a merged change into only one of the two checkouts. A checkout's "main" is the newest commit
+of origin/main that its HEAD contains. An unmerged branch therefore does not put it ahead.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
+
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
+from rke2_acceptance.cluster.queries.host.files import quote_path
+from rke2_acceptance.cluster.queries.host.git import parse_commit_id
+from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown
+from rke2_acceptance.cluster.queries.requests import WORKSTATION
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    require_executed,
+    require_known,
+    require_success,
+)
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.preconditions.checkouts import (
+    REVIEWED_REF,
+    CheckoutLocation,
+    NoCheckout,
+    get_bastion_checkout_location,
+    query_checkout,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+T = TypeVar("T")
+
+_PATH_NOT_IN_COMMIT: Final = re.compile(r"does not exist in|exists on disk, but not in")
+
+
+@dataclass(frozen=True, slots=True)
+class CheckoutSettings(Generic[T]):
+    """What was read from one checkout.
+
+    Attributes:
+        location: The checkout. Its `commit` is the checkout's main.
+        settings: What was read, or None if the checkout has none of the settings.
+        has_main: False if the checkout has no origin/main, so that its HEAD stands in for it.
+    """
+
+    location: CheckoutLocation
+    settings: T | Unknown | None
+    has_main: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class NewestCheckout(Generic[T]):
+    """The checkout whose settings count, and the other one if it could be read.
+
+    Attributes:
+        findings: A warning if the other checkout is behind or was not checked, or an UNKNOWN
+            finding if neither is ahead and they disagree. The gate must report these.
+    """
+
+    newest: CheckoutSettings[T]
+    other: CheckoutSettings[T] | None = None
+    findings: Findings = ()
+
+
+def query_newest_checkout(
+    observer: Observer, read: Callable[[CheckoutLocation], Query[T | None]], default_host: str
+) -> Query[NewestCheckout[T]]:
+    """Read the settings from both checkouts, and choose the checkout whose main is ahead.
+
+    Args:
+        observer: Provides the inventory.
+        read: Returns a checkout's settings, or None if it has none. The results are compared.
+        default_host: The host whose checkout counts if both are at the same commit.
+
+    Raises:
+        InconclusiveError: There is no checkout, or Git cannot read the default one.
+    """
+    locations = [get_bastion_checkout_location(observer.cluster)]
+    if path := observer.cluster.controller.get("infrastructure"):
+        locations.append(replace(locations[0], host=WORKSTATION, path=str(path)))
+    locations.sort(key=lambda location: location.host != default_host)
+    results = yield [or_unknown(_read_checkout(observer, location, read)) for location in locations]
+    existing = [result for result in results if not isinstance(result, NoCheckout)]
+    if not existing:
+        raise InconclusiveError(results[0].finding)
+    default = require_known(existing[0])
+    if len(existing) == 1:
+        return NewestCheckout(default)
+    other = existing[1]
+    if isinstance(other, Unknown):
+        message = (
+            f"only the checkout on {default.location.host} was read; the one on "
+            f"{locations[1].host} was not checked, and may be ahead"
+        )
+        warning = Finding(message, details=[Finding(other.reason).observed], level=Level.WARN)
+        return NewestCheckout(default, findings=(warning,))
+    return (yield from _choose_checkout(observer, default, other))
+
+
+def read_committed_file(
+    observer: Observer, location: CheckoutLocation, path: str, revision: str = "HEAD"
+) -> Query[str | None]:
+    """Return the text of a file at a revision, or None if the revision does not contain it."""
+    request = location.build_git_command(observer, f"show {shlex.quote(f'{revision}:{path}')}")
+    # Someone may have committed a secret, so the file is never saved as evidence.
+    output = require_executed((yield replace(request, secret=True, is_batched=True)))
+    if output.rc != 0 and _PATH_NOT_IN_COMMIT.search(output.stderr_text):
+        return None
+    return require_success(output).text
+
+
+def _read_checkout(
+    observer: Observer,
+    location: CheckoutLocation,
+    read: Callable[[CheckoutLocation], Query[T | None]],
+) -> Query[CheckoutSettings[T] | NoCheckout]:
+    """Return the main and the settings of one checkout, or `NoCheckout` if it does not exist."""
+    result = yield location.build_git_command(observer, f"merge-base HEAD {REVIEWED_REF}")
+    commit = observer.or_placeholder(
+        lambda: parse_or_unknown(require_executed(result), parse_commit_id), "MAIN"
+    )
+    has_main = not isinstance(commit, Unknown)
+    if not has_main:
+        checkout = yield from query_checkout(observer, location)
+        if isinstance(checkout, NoCheckout):
+            return checkout
+        commit = checkout.head
+    location = replace(location, commit=require_known(commit))
+    settings = yield or_unknown(read(location))
+    return CheckoutSettings(location, settings, has_main)
+
+
+def _choose_checkout(
+    observer: Observer, default: CheckoutSettings[T], other: CheckoutSettings[T]
+) -> Query[NewestCheckout[T]]:
+    """Return the checkout whose main contains the other's, with a finding if the two differ."""
+    if default.location.commit == other.location.commit:
+        return NewestCheckout(default, other)
+    for ahead, behind in ((default, other), (other, default)):
+        arguments = f"merge-base --is-ancestor {behind.location.commit} {ahead.location.commit}"
+        result = yield ahead.location.build_git_command(observer, arguments)
+        # Without origin/main, nothing shows that the other checkout's newer commits are reviewed.
+        if require_executed(result).rc == 0 and (ahead is default or ahead.has_main):
+            message = (
+                f"the checkout on {ahead.location.host} was read, because the one on "
+                f"{behind.location.host} is behind; update it before you run a playbook from it"
+            )
+            warning = Finding(message, hint=_build_pull_hint(behind.location), level=Level.WARN)
+            return NewestCheckout(ahead, behind, (warning,))
+    disagree = other.settings is not None and other.settings != default.settings
+    consequence = (
+        "their settings differ" if disagree else f"the one on {default.location.host} was read"
+    )
+    finding = Finding(
+        f"neither checkout's main is known to contain the other's, and {consequence}",
+        details=[f"{item.location} is at {item.location.commit[:12]}" for item in (default, other)],
+        hint=_build_pull_hint(default.location, other.location) if disagree else "",
+        level=Level.UNKNOWN if disagree else Level.WARN,
+    )
+    return NewestCheckout(default, other, (finding,))
+
+
+def _build_pull_hint(*locations: CheckoutLocation) -> Fix:
+    """Return the commands that update these checkouts."""
+    return Fix(
+        "\n".join(
+            f"on {location.host}: git -C {quote_path(location.path)} pull --ff-only origin main"
+            for location in locations
+        )
+    )

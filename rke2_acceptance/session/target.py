@@ -19,6 +19,7 @@ from rke2_acceptance.common.workstation.installation import PACKAGE_DIR
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.progress import ReadProgress
 from rke2_acceptance.records.applylog.redaction import environment_secrets
+from rke2_acceptance.records.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.session.arguments import invocation, validation
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.health.selection import is_health_only
@@ -175,6 +176,7 @@ def activate_suite(config: pytest.Config) -> None:
     environment_secrets.register_environment_secrets(os.environ)
     # The command line is logged, and there a name and its value are separate words.
     environment_secrets.register_environment_secrets(dict(config.getoption("metadata", ())))
+    _declare_secret_objects(config)
     if config.option.adopt or config.option.adopt_details:
         adopting.select_adopted_gates(config)
     validation.require_valid_options(config)
@@ -194,6 +196,25 @@ def activate_suite(config: pytest.Config) -> None:
     ):
         os.umask(0o077)
         _configure_report(config, cluster.name)
+
+
+def _declare_secret_objects(config: pytest.Config) -> None:
+    """Let a person's statement name the inventory's Secrets, which looks like quoting a secret.
+
+    This reads the inventory before the options are validated, so it never discovers a cluster.
+    """
+    option = config.option
+    statements = [*option.attest, *option.adopt, *(option.rke2_accept or ())]
+    if "secret" not in " ".join(statements).lower() or invocation.discovers_cluster(config):
+        return
+    if cluster := load_cluster(config):
+        from rke2_acceptance.components.secrets import cleanup_stop
+
+        for credential in (
+            cleanup_stop.get_ceph_credential(cluster),
+            cleanup_stop.get_repository_credential(cluster),
+        ):
+            REDACTOR.declare_secret_object(credential.secret.namespace, credential.secret.name)
 
 
 def _read_image_option(config: pytest.Config) -> dict[str, str]:

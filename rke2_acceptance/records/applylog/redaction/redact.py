@@ -96,6 +96,7 @@ _MAX_BASE64_LAYERS = 4  # the most layers of base64 that are decoded
 _SECRET_INDICATOR = re.compile(
     rb"-----BEGIN |\beyJ[\w-]{10,}\.|\"auths?\"|-key-data|certificate-authority-data|::server:"
     rb"|(?i:password|passwd|token\"?:)"
+    rb"|\bA[Qg][A-D][A-Za-z0-9+/]{14}"  # a Ceph key
 )
 
 _SECRET_LINE = re.compile(
@@ -133,6 +134,11 @@ _SECRET_ASSIGNMENT = re.compile(
 _HEALTH_CHECK_PREFIX = re.compile(r"\bH\d+\.[a-z-]*\Z")
 _LONG_OPTION = re.compile(r"(?<![\w-])--[\w-]{0,64}$")
 _SECRET_NAME = re.compile(f"(?i){SECRET_NAME_PATTERN}")
+_SECRET_OBJECT_LABEL = re.compile(rf"(?i)secrets?(?:{QUOTE_PATTERN})?[ \t:=]+\Z")
+_SECRET_OBJECT_REFERENCE = re.compile(
+    rf"(?P<q>{QUOTE_PATTERN}|`)?(?P<name>[a-z0-9./-]{{0,316}}[a-z0-9])"
+    r"(?(q)(?P=q)|[.:]?(?![^\s,;)\"'\\<]))"
+)
 
 
 def _hide_literals(
@@ -238,6 +244,7 @@ class Redactor:
         self._password_pieces: set[str] = set()
         self._public_names = ""
         self._hosts: frozenset[str] = frozenset()
+        self._secret_objects: frozenset[str] = frozenset()
         # Texts without secrets are cached by digest, as each goes to the log, console and two
         # pages.
         self._clean_digests: set[bytes] = set()
@@ -272,6 +279,11 @@ class Redactor:
         self._public_names = "\0".join((self._public_names, *names))
         # A host that is named just `token` must not change how `token: …` is redacted.
         self._hosts |= {name for name in names if not _SECRET_NAME.fullmatch(name)}
+
+    def declare_secret_object(self, namespace: str, name: str) -> None:
+        """Keep the name of this Kubernetes Secret in a text such as `secret: NAME`."""
+        self._secret_objects |= {name, f"{namespace}/{name}"}
+        self.declare_public([name])
 
     def hide_texts(self, message: str, texts: Iterable[str]) -> str:
         """Return the message without these texts, even if it has shortened or escaped them.
@@ -324,8 +336,8 @@ class Redactor:
                 text = rule.pattern.sub(partial(_replace_unless_public, rule, self._hosts), text)
         if has_secret_name:
             for pattern in (_YAML_SECRET_BLOCK, _YAML_SECRET_LIST, _SECRET_LINE):
-                text = pattern.sub(partial(_hide_value, self._hosts), text)
-            text = _hide_assignments(text, self._hosts)
+                text = pattern.sub(partial(_hide_value, self._hosts, self._secret_objects), text)
+            text = _hide_assignments(text, self._hosts, self._secret_objects)
         return text
 
     def _redact_once(self, original: str) -> str:
@@ -405,9 +417,19 @@ def _replace_unless_public(rule: Rule, hosts: frozenset[str], match: re.Match[st
     return rule.replacement(match)
 
 
-def _hide_value(hosts: frozenset[str], match: re.Match[str]) -> str:
+def _names_secret_object(text: str, value_start: int, secret_objects: Container[str]) -> bool:
+    """Return whether the value follows the word `secret`, and is the name of a known Secret."""
+    reference = _SECRET_OBJECT_REFERENCE.match(text, value_start)
+    if reference is None or reference["name"] not in secret_objects:
+        return False
+    return bool(_SECRET_OBJECT_LABEL.search(text, max(0, value_start - 40), value_start))
+
+
+def _hide_value(hosts: frozenset[str], secret_objects: Container[str], match: re.Match[str]) -> str:
     """Hide what follows the match's first group, unless that is a sentence and not a value."""
     if is_suite_phrase(match[0]) or is_sentence(match.string, match.end(1), hosts):
+        return match[0]
+    if "\n" not in match[0] and _names_secret_object(match.string, match.end(1), secret_objects):
         return match[0]
     return match[1] + REDACTED_MARKER
 
@@ -423,7 +445,7 @@ def _hide_all_values(value: object) -> JSON:
     return REDACTED_MARKER
 
 
-def _hide_assignments(text: str, hosts: frozenset[str]) -> str:
+def _hide_assignments(text: str, hosts: frozenset[str], secret_objects: Container[str]) -> str:
     """Hide the values assigned to secret-like names, or passed to options with such names."""
     parts, position = [], 0
     for begin in find_secret_names(text):
@@ -436,7 +458,7 @@ def _hide_assignments(text: str, hosts: frozenset[str]) -> str:
         value = max(match.start("word"), match.start("q"), match.start("list"))
         if is_suite_phrase(match[0]) or (match["word"] and is_sentence(text, value, hosts)):
             continue
-        if _names_finding(match, hosts):
+        if _names_finding(match, hosts) or _names_secret_object(text, value, secret_objects):
             continue
         parts += [text[position:value], f"{quote}{REDACTED_MARKER}{quote}"]
         position = match.end()

@@ -238,6 +238,26 @@ _PARSE_ERROR_RULES = (
     ),
 )
 
+_CEPH_KEY = re.compile(
+    # A key starts with its type (AQ for AES, Ag for aes256k), its creation time and its length.
+    r"A[Qg][A-D][A-Za-z0-9+/]{10}[BRhxCSiy]AA[A-Za-z0-9+/]++={0,2}"
+    # Without that exact header, only a separate word counts, which must not be a fingerprint.
+    r"|(?<![A-Za-z0-9+/])(?<!SHA256:)(?:AQ[A-Za-z0-9+/]{36}=="
+    r"|A[Qg][A-D][A-Za-z0-9+/]{14,60}+(?![A-Za-z0-9+/])={0,2}"
+    r"|A[Qg][A-D][A-Za-z0-9+/]{9,13}={0,2}(?=\s{0,8}(?:…|\.{3})?\s{0,8}\Z))"
+)
+
+_CEPH_KEY_RULES = (
+    # Ceph repeats a key that it cannot decode, which may be damaged in any way.
+    build_prefix_rule(
+        r"(failed to decode key \\{0,7}'++)(?!\[redacted\]|\s*+(?:\n|\Z))"
+        r"(?:[^']{1,256}?(?=\\{0,7}'(?!\w))|[^\n']++)",
+        "failed to decode key",
+    ),
+    build_prefix_rule(rf"(\btype=key val=){_NOT_REDACTED}[^\n:]++", "type=key val="),
+    Rule(_CEPH_KEY, REDACTED_MARKER, ("aq", "aga", "agb", "agc", "agd")),
+)
+
 REDACTION_RULES = (
     # An RKE2 or k3s join token keeps its `K10` prefix. A bootstrap token has no prefix.
     Rule(re.compile(r"K10[0-9a-f]{64}::[^\s\"'\\<>&,;]++"), "K10" + REDACTED_MARKER, ("k10",)),
@@ -257,22 +277,7 @@ REDACTION_RULES = (
         "auth",
     ),
     build_prefix_rule(r"(?i)((?:set-)?cookie2?:[ \t]*+)(?!\[redacted\])[^\r\n]++", "cookie"),
-    # A Ceph key.
-    Rule(re.compile(r"(?<![A-Za-z0-9+/])AQ[A-Za-z0-9+/]{36}=="), REDACTED_MARKER, ("aq",)),
-    # A Ceph key of the type aes256k.
-    Rule(
-        re.compile(r"(?<![A-Za-z0-9+/])(?:AgA|AgB|AgC|AgD)[A-Za-z0-9+/]{56}="),
-        REDACTED_MARKER,
-        ("aga", "agb", "agc", "agd"),
-    ),
-    # A truncated Ceph key, which is recognizable because keys start with their creation time.
-    Rule(
-        re.compile(
-            r"(?<![A-Za-z0-9+/])AQ[A-D][A-Za-z0-9+/]{9,36}={0,2}(?=\s{0,8}(?:…|\.{3})?\s{0,8}\Z)"
-        ),
-        REDACTED_MARKER,
-        ("aq",),
-    ),
+    *_CEPH_KEY_RULES,
     # Passwords in keepalived, Redis and netrc files.
     build_prefix_rule(
         r"(?im)^([ \t]*(?:auth_pass|requirepass|masterauth)[ \t]++)[^\s;]++", "pass", "masterauth"

@@ -1,6 +1,7 @@
 """Decides which nodes a drill may disrupt, and explains a refusal if there are none.
 
-Only the inventory is read, so `--plan` and a real run agree.
+Only the inventory is read, so `--plan` and a real run agree. A drill that does not suit a cluster is
+left out of its phase. A drill whose undo limit is too short stays due, and is BLOCKED.
 """
 
 from collections.abc import Callable, Iterable
@@ -70,6 +71,12 @@ def list_workload_nodes(cluster: Cluster) -> tuple[Node, ...]:
 
 def find_server_stop_refusal(cluster: Cluster) -> str | None:
     """Return why no server of this cluster can be stopped in a drill, or None if one can."""
+    short_undo = find_undo_refusal(cluster.limits, "undo_outage")
+    return find_reason_to_omit_server_stop(cluster) or short_undo
+
+
+def find_reason_to_omit_server_stop(cluster: Cluster) -> str | None:
+    """Return why stopping a server does not suit this cluster, or None if it does."""
     if not list_stoppable_servers(cluster):
         reasons = _join_reasons(find_reason_not_to_stop, cluster.control_planes, cluster)
         return f"no server can be stopped safely: {reasons}"
@@ -80,7 +87,7 @@ def find_server_stop_refusal(cluster: Cluster) -> str | None:
             f"the inventory does not say how to stop a server; add `stop_method: killall` to "
             f"{cluster.source.name}, which also ends all pods on the stopped server"
         )
-    return find_undo_refusal(cluster.limits, "undo_outage")
+    return None
 
 
 def find_outage_target_refusal(name: str, cluster: Cluster) -> str | None:
@@ -98,10 +105,15 @@ def find_outage_target_refusal(name: str, cluster: Cluster) -> str | None:
 
 def find_failover_refusal(cluster: Cluster) -> str | None:
     """Return why the VIP of this cluster cannot be moved in a drill, or None if it can."""
+    short_undo = find_undo_refusal(cluster.limits, "undo_failover")
+    return find_reason_to_omit_failover(cluster) or short_undo
+
+
+def find_reason_to_omit_failover(cluster: Cluster) -> str | None:
+    """Return why moving the VIP does not suit this cluster, or None if it does."""
     if len(cluster.api_servers) == 1:
         return f"{cluster.api_servers[0].name} is the only API server, so none can take the VIP"
-    short_undo = find_undo_refusal(cluster.limits, "undo_failover")
-    return find_reason_not_to_move_vip(cluster) or short_undo
+    return find_reason_not_to_move_vip(cluster)
 
 
 def find_reason_not_to_move_vip(cluster: Cluster, ssh_addresses: Iterable[str] = ()) -> str | None:
@@ -118,12 +130,17 @@ def find_reason_not_to_move_vip(cluster: Cluster, ssh_addresses: Iterable[str] =
 
 def find_drain_refusal(cluster: Cluster) -> str | None:
     """Return why no agent of this cluster can be drained, or None if one can."""
+    return find_reason_to_omit_drain(cluster) or find_undo_refusal(cluster.limits, "undo_drain")
+
+
+def find_reason_to_omit_drain(cluster: Cluster) -> str | None:
+    """Return why draining an agent does not suit this cluster, or None if it does."""
     if not cluster.workers:
         return "this cluster has no agent to drain"
     if len(list_workload_nodes(cluster)) == 1:
         name = cluster.workers[0].name
         return f"{name} is the only agent and the servers are tainted: its pods have nowhere to go"
-    return find_undo_refusal(cluster.limits, "undo_drain")
+    return None
 
 
 def find_reboot_refusal(cluster: Cluster) -> str | None:

@@ -44,13 +44,13 @@ _CHANGED_FIELDS: Final[dict[str, dict[str, Any]]] = {
     "C.5": {
         "title": "VIP failover: another server takes the VIP, and keepalived recovers",
         "stop": "the API fails during the failover",
-        "find_refusal": drill_targets.find_failover_refusal,
+        "find_refusal": drill_targets.find_reason_to_omit_failover,
     },
     "C.6": {
         "title": "one server stopped: the API stays available",
         "short_title": "one server stopped",
         "stop": "the API fails while one server is stopped",
-        "find_refusal": drill_targets.find_server_stop_refusal,
+        "find_refusal": drill_targets.find_reason_to_omit_server_stop,
     },
     "C.7": {
         "title": "the taints of each server are recorded",
@@ -86,7 +86,7 @@ _CHANGED_FIELDS: Final[dict[str, dict[str, Any]]] = {
         "short_title": "drain of an agent",
         "stop": "the drain hangs on a pod that cannot be evicted, or the node stays unschedulable",
         "depends_on": _SAFE_FOR_AGENT_DRILLS,
-        "find_refusal": drill_targets.find_drain_refusal,
+        "find_refusal": drill_targets.find_reason_to_omit_drain,
     },
     "W-2": {
         "title": "a rebooted agent becomes and stays Ready",

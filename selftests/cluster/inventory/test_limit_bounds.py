@@ -5,6 +5,7 @@ import pytest
 from rke2_acceptance.cluster.inventory import drill_targets
 from rke2_acceptance.cluster.inventory.limit_bounds import build_limits, list_limit_warnings
 from rke2_acceptance.cluster.inventory.limits import Limits
+from rke2_acceptance.procedures.runbook.existing_cluster import EXISTING_CLUSTER
 from selftests.drills.refusals.harness import runbook_cluster, with_limits
 
 REFUSALS = {
@@ -37,3 +38,10 @@ def test_a_limit_that_may_still_work_only_warns(key):
     assert warning.startswith(f"limits.{key} is 100")
     cluster = with_limits(runbook_cluster(), outage_watch=60.0, **{key: 100})
     assert not any(find_refusal(cluster) for find_refusal in REFUSALS.values())
+
+
+@pytest.mark.parametrize("gate_id", ["C.5", "C.6", "W-1"])
+def test_a_short_undo_limit_does_not_leave_its_drill_out_of_the_phase(gate_id):
+    cluster = with_limits(runbook_cluster(), **dict.fromkeys(REFUSALS, 0.0))
+    assert all(find_refusal(cluster) for find_refusal in REFUSALS.values())
+    assert EXISTING_CLUSTER.gates[gate_id].find_refusal(cluster) is None

@@ -15,9 +15,10 @@ from operator import not_
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from rke2_acceptance.cluster.queries.findings import check_all, format_findings, require_no_findings
-from rke2_acceptance.cluster.queries.polling import poll_until
+from rke2_acceptance.cluster.queries.polling import Deadline, poll_until
 from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.drills.clocks import ClockExcludingPauses
 from rke2_acceptance.drills.disruptive_commands import CommandEffect, list_effects
 from rke2_acceptance.drills.health import DisruptionKind, HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
@@ -94,7 +95,7 @@ class ReadOnlyContext:
     accepted: Mapping[str, str] | None = field(default=None, kw_only=True)
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
-    _recovery_deadline: float | None = None
+    _recovery_deadline: Deadline | None = None
 
     def require_only_control_planes(self) -> None:
         """Check that the cluster consists of nothing but its control plane.
@@ -161,19 +162,22 @@ class ReadOnlyContext:
             timeout: Seconds that all waits inside the block may take together.
             description: The name of the recovery in the message about Ctrl-C.
         """
-        self._recovery_deadline = time.monotonic() + timeout
+        clock = ClockExcludingPauses()
+        self._recovery_deadline = Deadline(clock(), timeout, clock)
         self.interrupt_message = f"stop after {description}, which cannot be interrupted"
         try:
-            yield
+            with clock.ticking():
+                yield
         finally:
-            self._recovery_deadline, self.interrupt_message = None, INTERRUPT_WITHOUT_UNDO
+            self._recovery_deadline = None
+            self.interrupt_message = INTERRUPT_WITHOUT_UNDO
 
     @property
     def remaining_recovery_time(self) -> float | None:
         """Return the seconds that are left for the recovery, or None outside a recovery."""
         if self._recovery_deadline is None:
             return None
-        return max(0.0, self._recovery_deadline - time.monotonic())
+        return self._recovery_deadline.remaining
 
     def raise_if_interrupted(self) -> None:
         """Raise `StopRequestedError` if a signal was received, except during a recovery."""
@@ -297,11 +301,18 @@ class ReadOnlyContext:
             self.clear_cache()
             return format_findings(check())
 
-        if self.remaining_recovery_time is not None:
-            within = min(within, self.remaining_recovery_time)
+        recovery = self._recovery_deadline
+        if recovery is not None:
+            within = min(within, recovery.remaining)
         interval = self.cluster.limits.vip_poll
         poll_until(
-            observe, not_, within=within, every=interval, description=description, on_wait=on_wait
+            observe,
+            not_,
+            within=within,
+            every=interval,
+            description=description,
+            on_wait=on_wait,
+            clock=recovery.clock if recovery else time.monotonic,
         )
 
     def wait_and_report(

@@ -348,7 +348,8 @@ class ControlPlaneOutage(Drill):
             failure_message="the drill was not started",
         )
         self._nodes_before = self.context.or_placeholder(self.nodes.via_kubectl, NodeList(()))
-        self._held_vip = self.target.name in self._list_vip_holders()
+        holders = self._list_vip_holders()
+        self._held_vip = self.target.name in holders
         name = self.target.name
         endpoint = cluster.api_endpoint
         where = "through the VIP" if endpoint.host == str(cluster.network.vip) else f"at {endpoint}"
@@ -356,6 +357,7 @@ class ControlPlaneOutage(Drill):
             survived=f"the API is available {where} without {name}",
             undone=f"rke2-server runs on {name}, {self.recovered_message}",
             undo_failed=f"could not confirm that rke2-server on {name} rejoined the cluster",
+            vip_holder=f"before the stop, the VIP was on {', '.join(holders)}" if holders else "",
         )
         return self.target
 

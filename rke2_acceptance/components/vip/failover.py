@@ -153,6 +153,7 @@ class VipFailover(Drill):
         for node in self.successors:
             if status.holders == (node.name,):
                 self.messages.survived = f"VIP moved to {node.name}"
+                self.messages.vip_holder = f"the VIP had moved to {node.name}"
                 return ()
         return (_build_misplaced_vip_finding(status, "must be only on", self.successors),)
 

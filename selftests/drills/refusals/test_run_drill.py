@@ -444,3 +444,26 @@ def test_a_killed_drill_is_reported_as_such_and_not_as_an_unhealthy_cluster(host
     with pytest.raises(DrillRefusedError, match="left over"):
         run(drill)
     assert hosts.changes == []
+
+
+@pytest.mark.parametrize("method", ["confirm_fault", "check_during_fault"])
+def test_an_outage_fails_the_drill_although_a_check_was_inconclusive(hosts, drill, method):
+    setattr(drill, method, raising(InconclusiveError("the request timed out")))
+    drill.messages.vip_holder = "the VIP had moved to rke-cp03"
+    with pytest.raises(CheckFailedError, match=r"API unavailable.*moved to rke-cp03"):
+        run(drill, Monitor(".xx."))
+    assert hosts.changes == WHOLE_DRILL
+
+
+def test_an_outage_does_not_hide_a_failed_undo(hosts, drill):
+    drill.wait_for_recovery = raising(InconclusiveError("no response"))
+    with pytest.raises(UndoFailedError, match=r"the undo failed.*API unavailable") as raised:
+        run(drill, Monitor(".xx."))
+    assert isinstance(raised.value.original_error, CheckFailedError)
+    assert "latch" in hosts.flags
+
+
+def test_an_outage_does_not_fail_a_drill_whose_fault_never_began(hosts, drill):
+    hosts.intercept("--on-active", FAILURE)
+    with pytest.raises(InconclusiveError, match="the undo timer is not armed"):
+        run(drill, Monitor(".xx."))

@@ -1,7 +1,7 @@
 """Decides which nodes a drill may disrupt, and explains a refusal if there are none.
 
-Only the inventory is read, so `--plan` and a real run agree. A drill that does not suit a cluster is
-left out of its phase. A drill whose undo limit is too short stays due, and is BLOCKED.
+Only the inventory is read, so `--plan` and a real run agree. A drill that does not suit a cluster
+is left out of its phase. A drill whose undo limit is too short stays due, and is BLOCKED.
 """
 
 from collections.abc import Callable, Iterable

@@ -14,11 +14,13 @@ from rke2_acceptance.api import (
     gate,
     require_no_findings,
 )
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
+    list_last_sync_warnings,
     summarize_application,
     summarize_last_sync,
     sync_wait_policy,
@@ -32,7 +34,10 @@ from rke2_acceptance.components.argocd.cli import (
     summarize_argocd_versions,
 )
 from rke2_acceptance.components.argocd.manifest import check_argocd_manifest
-from rke2_acceptance.components.argocd.repository import check_repository_connected
+from rke2_acceptance.components.argocd.repository import (
+    check_repository_connected,
+    list_repository_warnings,
+)
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,
@@ -188,11 +193,9 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
     repositories = argocd_cli.repositories.refresh()
     clock = value_or_unknown(lambda: argocd.clock(ARGOCD_SERVER))
     record("connections", [entry.connection_state.status for entry in repositories.connections])
-    require_no_findings(
-        check_repository_connected(
-            repositories, argocd_repository.secrets.refresh(), clock, cluster
-        )
-    )
+    secrets = argocd_repository.secrets.refresh()
+    record_warnings(record, list_repository_warnings(secrets, cluster))
+    require_no_findings(check_repository_connected(repositories, secrets, clock, cluster))
     record(
         "observed",
         "After a hard refresh, `argocd repo list` reports the repository's connection as "
@@ -244,6 +247,7 @@ def test_the_sync_of_the_root_application_succeeded(
     )
     require_no_findings(findings)
     if application := argocd.application():
+        record_warnings(record, list_last_sync_warnings(application, cluster))
         summary = summarize_last_sync(application)
         record("sync", summary)
         record(

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import posixpath
 import re
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from msgspec import UNSET
+from msgspec import UNSET, structs
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
@@ -17,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     PermanentFinding,
     combine_findings,
     format_findings,
@@ -35,6 +37,7 @@ from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.argocd.cli import (
     format_argocd_hint,
     get_argocd_namespace,
+    normalize_repository_url,
     quote_error,
 )
 from rke2_acceptance.components.argocd.errors import (
@@ -52,7 +55,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Limits
     from rke2_acceptance.cluster.queries.host.clocks import Skew
 
-_DEFAULT_SOURCE_PATH = "kubernetes/platform"
 _MAX_RESOURCES = 3
 _COMMIT_SHA = re.compile(r"[0-9a-f]{7,64}")
 _IN_CLUSTER_DESTINATIONS = frozenset({"https://kubernetes.default.svc", "in-cluster"})
@@ -80,6 +82,20 @@ class Application:
         """Return the last sync, or None if there has been none."""
         return None if self.status.operation_state is UNSET else self.status.operation_state
 
+    @property
+    def is_in_cluster(self) -> bool:
+        """Return whether it deploys to the cluster in which Argo CD runs."""
+        destination = self.spec.destination
+        return (destination.server or destination.name) in _IN_CLUSTER_DESTINATIONS
+
+    @property
+    def has_failed_commit(self) -> bool:
+        """Return whether the sync of its current commit failed. Argo CD then stops self-healing."""
+        sync = self.operation
+        return bool(
+            sync and sync.failed and sync.result.revision in {"", self.status.sync.revision}
+        )
+
     def __str__(self) -> str:
         return f"Application {self.name}"
 
@@ -98,6 +114,8 @@ def _convert_application(
     document: ApplicationObject, read_interval: ReadInterval | None
 ) -> Application:
     """Return the view of an Application that the checks use."""
+    if len(document.spec.sources) == 1:
+        document = _unwrap_single_source(document)
     metadata = document.metadata
     return Application(
         metadata.name,
@@ -109,6 +127,40 @@ def _convert_application(
         namespace=metadata.namespace,
         created=metadata.created,
     )
+
+
+def _unwrap_single_source(document: ApplicationObject) -> ApplicationObject:
+    """Copy the only entry of `sources` to `source`, which Argo CD ignores if there is a list."""
+    spec = structs.replace(document.spec, source=document.spec.sources[0])
+    sync = document.status.sync
+    if sync.revisions:
+        sync = structs.replace(sync, revision=sync.revisions[0])
+    if sync.compared_to is not UNSET and len(sync.compared_to.sources) == 1:
+        compared_to = structs.replace(sync.compared_to, source=sync.compared_to.sources[0])
+        sync = structs.replace(sync, compared_to=compared_to)
+    operation = document.status.operation_state
+    if operation is not UNSET and operation.result.revisions and operation.result.sources:
+        result = operation.result
+        result = structs.replace(result, revision=result.revisions[0], source=result.sources[0])
+        operation = structs.replace(operation, result=result)
+    status = structs.replace(document.status, sync=sync, operation_state=operation)
+    return structs.replace(document, spec=spec, status=status)
+
+
+def get_source_path(cluster: Cluster) -> str:
+    """Return the directory in Git that the root Application deploys."""
+    return cluster.names.get("argocd_path", "kubernetes/platform")
+
+
+def _is_equivalent(field_name: str, observed: str, expected: str) -> bool:
+    """Return whether Argo CD treats the two values of an Application's field alike."""
+    if field_name == "repoURL":
+        return normalize_repository_url(observed) == normalize_repository_url(expected)
+    if field_name == "path":
+        return posixpath.normpath(observed) == posixpath.normpath(expected)
+    if field_name == "targetRevision":
+        return observed.removeprefix("refs/heads/") == expected.removeprefix("refs/heads/")
+    return observed == expected
 
 
 def get_target_namespace(cluster: Cluster) -> str:
@@ -170,16 +222,17 @@ def _check_spec_matches_inventory(application: Application, cluster: Cluster) ->
     for field_name, observed, expected in (
         ("project", spec.project, names.get("argocd_project", "platform")),
         ("repoURL", spec.source.repo, repository),
-        ("path", spec.source.path, names.get("argocd_path", _DEFAULT_SOURCE_PATH)),
+        ("path", spec.source.path, get_source_path(cluster)),
         ("targetRevision", spec.source.target_revision, names.get("argocd_revision", "main")),
         ("destination namespace", spec.destination.namespace, get_target_namespace(cluster)),
     ):
-        if observed != expected:
+        if not _is_equivalent(field_name, observed, expected):
             yield build_finding(
                 f"{application}: {field_name} is {excerpt(observed)}",
                 expected=f"expected {expected}",
             )
-    if (server := spec.destination.server or spec.destination.name) not in _IN_CLUSTER_DESTINATIONS:
+    if not application.is_in_cluster:
+        server = spec.destination.server or spec.destination.name
         yield build_finding(
             f"{application} applies to cluster {excerpt(server)}", expected="expected in-cluster"
         )
@@ -299,13 +352,37 @@ def summarize_application(application: Application) -> dict[str, Any]:
 def check_last_sync_succeeded(application: Application | None, cluster: Cluster) -> Findings:
     """Return findings unless the last sync succeeded and used the reviewed source.
 
-    The sync must also report when it finished and which commit it applied.
+    The sync must also report when it finished and which commit it applied. Problems that
+    `list_last_sync_warnings` reports are not returned.
     """
-    return (
-        (_describe_missing_application(cluster),)
-        if application is None
-        else tuple(_check_last_sync(application, cluster))
-    )
+    if application is None:
+        return (_describe_missing_application(cluster),)
+    if list_last_sync_warnings(application, cluster):
+        return ()
+    return tuple(_check_last_sync(application, cluster))
+
+
+def list_last_sync_warnings(application: Application, cluster: Cluster) -> list[str]:
+    """Return the problems of a finished sync, provided that the cluster nevertheless matches Git.
+
+    Argo CD starts no sync if nothing differs, so a failure stays on record after a Git revert.
+    """
+    findings = list(_check_last_sync(application, cluster))
+    # Only a successful sync adds an entry to the history.
+    if (
+        not application.status.history
+        or not all(isinstance(finding, PermanentFinding) for finding in findings)
+        or any(_check_spec_matches_inventory(application, cluster))
+        or any(_check_synced_and_healthy(application))
+    ):
+        return []
+    details = ["an earlier sync succeeded, and it is Synced and Healthy"]
+    if application.has_failed_commit:
+        details.append("Argo CD does not heal drift until a sync of this commit succeeds")
+    return [
+        finding.copy_with(details=(*finding.details, *details), level=Level.WARN)
+        for finding in map(Finding, findings)
+    ]
 
 
 def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str]:
@@ -351,14 +428,11 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
         missing = " and ".join(field_name for field_name, value in required.items() if not value)
         yield Finding(f"{subject} does not report {missing}", hint=hint)
     else:
-        if last_sync.started and last_sync.finished < last_sync.started:
-            yield Finding(
-                f"{subject} finished before it started ({last_sync.started:%H:%M:%S}Z)", hint=hint
-            )
         (repository,) = require_inventory_names(cluster, "infrastructure_repository")
-        source, path = (
-            last_sync.result.source,
-            cluster.names.get("argocd_path", _DEFAULT_SOURCE_PATH),
+        source = last_sync.result.source
+        fields = (
+            ("repoURL", source.repo, repository),
+            ("path", source.path, get_source_path(cluster)),
         )
         yield from (
             PermanentFinding(
@@ -367,8 +441,8 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
                 hint=hint,
                 may_be_effect=source != application.spec.source,
             )
-            for observed, expected in ((source.repo, repository), (source.path, path))
-            if observed and observed != expected
+            for field_name, observed, expected in fields
+            if observed and not _is_equivalent(field_name, observed, expected)
         )
 
 

@@ -1,8 +1,9 @@
-"""Queries of Argo CD's pods and their clocks, its root Application and its target namespace."""
+"""Queries of Argo CD's pods and their clocks, its Applications and its target namespace."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
+from urllib.parse import quote
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.host import clocks
@@ -58,7 +59,17 @@ class ArgoCd(Observer):
     def application(self) -> Query[Application | None]:
         """Return the root Application, or None if its CRD exists but the Application does not."""
         name = self.cluster.names.get("argocd_application", "root")
-        path = ApplicationObject.path_of(name, get_argocd_namespace(self.cluster))
+        return self._query_application(get_argocd_namespace(self.cluster), name)
+
+    @query
+    def child_application(self, namespace: str, name: str) -> Query[Application | None]:
+        """Return an Application that another one manages, or None if it does not exist."""
+        # The names come from an Application's status. A plan's placeholders stay readable.
+        return self._query_application(quote(namespace, safe="<>"), quote(name, safe="<>"))
+
+    def _query_application(self, namespace: str, name: str) -> Query[Application | None]:
+        """Return the named Application, or None if it does not exist."""
+        path = ApplicationObject.path_of(name, namespace)
         result = yield KubeGet(path, self.cluster.limits.kubectl)
         return objects.parse_response_or_none(
             result, lambda text: parse_application(text, get_read_interval(result))

@@ -65,6 +65,9 @@ _LOGGED_OUT: Final = re.compile(
     r'Unauthenticated|server address unspecified|invalid session|configmap "argocd-cm" not found'
 )
 _SERVER_DOWN: Final = re.compile(r"Failed to establish connection|cannot find ready pod|dial tcp")
+_TLS_REFUSED: Final = re.compile(r"\bEOF\b|connection reset|handshake")
+# The CLI stores this option with the login, so later commands do not need it.
+_PLAINTEXT_ADVICE: Final = "if the server has `server.insecure`, add --plaintext to `argocd login`"
 _CREDENTIAL_FREE_URL: Final = re.compile(
     r"https?://[\w.-]+(:\d+)?(/[\w.~%/-]*)?"
     r"|(ssh://)?[\w.-]+@[\w.-]+(:\d+)?(/[\w.~%/-]*)?"
@@ -166,14 +169,24 @@ class ArgoCdCli(Observer):
     @query
     def repositories(self) -> Query[RepositoryList]:
         """Return all repositories, after the server has tested each connection again."""
-        output = yield from self._run("repo list --refresh hard -o json")
+        output = yield from self._run_logged_in("repo list --refresh hard -o json")
+        return RepositoryList(parse_stdout(output, parse_repositories), get_read_interval(output))
+
+    @query
+    def require_login(self) -> Query[None]:
+        """Raise `InconclusiveError` unless the CLI has a login that the server accepts."""
+        yield from self._run_logged_in("repo list -o json")
+
+    def _run_logged_in(self, arguments: str) -> Query[CommandResult]:
+        """Run a subcommand that needs a login, and raise `InconclusiveError` if it fails."""
+        output = yield from self._run(arguments)
         if output.rc != 0 and _LOGGED_OUT.search(output.stderr_text):
             raise InconclusiveError(self._describe_logged_out(output))
-        if output.rc != 0 and _SERVER_DOWN.search(output.stderr_text):
+        if output.rc != 0 and (
+            _SERVER_DOWN.search(output.stderr_text) or _TLS_REFUSED.search(output.stderr_text)
+        ):
             raise InconclusiveError(self._describe_server_failure(output))
-        return RepositoryList(
-            parse_stdout(require_success(output), parse_repositories), get_read_interval(output)
-        )
+        return require_success(output)
 
     def _run(self, arguments: str) -> Query[CommandResult]:
         """Run `argocd`. If it logs a fatal error, that message replaces its noisy stderr."""
@@ -192,6 +205,7 @@ class ArgoCdCli(Observer):
             details=[
                 stderr_reason(output),
                 "type the password at the prompt, never into the command",
+                _PLAINTEXT_ADVICE,
             ],
             hint=Fix(
                 format_argocd_hint(self.cluster, "login", "--username", "admin"), Effect.HARMLESS
@@ -202,10 +216,13 @@ class ArgoCdCli(Observer):
     def _describe_server_failure(self, output: CommandResult) -> Finding:
         """Return the finding that the CLI got no answer, or only an error, from its server."""
         is_down = _SERVER_DOWN.search(output.stderr_text)
+        details = [format_exit_status(output)]
+        if _TLS_REFUSED.search(output.stderr_text):
+            details.append(_PLAINTEXT_ADVICE)
         return Finding(
             "argocd cannot reach its server" if is_down else "argocd got no result from its server",
             where=self.cluster.admin_host,
-            details=[format_exit_status(output)],
+            details=details,
             hint=Diagnose(
                 f"kubectl -n {get_argocd_namespace(self.cluster)} logs deploy/argocd-server "
                 f"--tail=50"
@@ -233,6 +250,11 @@ def parse_repositories(text: str) -> tuple[RepositoryConnection, ...]:
         structs.replace(connection, repo=redact_url_credential(connection.repo))
         for connection in connections
     )
+
+
+def normalize_repository_url(url: str) -> str:
+    """Normalize a URL as Argo CD does for comparison, ignoring case and a `.git` suffix."""
+    return url.strip().lower().removesuffix(".git")
 
 
 def redact_url_credential(url: str) -> str:

@@ -1,17 +1,16 @@
 """The drift drill: edit a ConfigMap that Git manages, and check that Argo CD restores it (G.9).
 
-The edit appends one newline to a value, which is harmless to its consumers. Argo CD's self-heal is
-the undo. If Argo CD does not restore the value, the drill restores it and fails.
+The edit appends one newline to a value. Argo CD's self-heal is the undo. If Argo CD does not
+restore the value, the drill restores it and fails.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, format_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, format_findings
 from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationSpec,
     ApplicationStatus,
@@ -24,11 +23,20 @@ from rke2_acceptance.components.argocd.application import (
     Application,
     check_root_application,
     controller_logs_command,
+    get_source_path,
+    get_target_namespace,
     summarize_last_sync,
 )
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER, ArgoCd
-from rke2_acceptance.components.argocd.cli import get_argocd_namespace, quote_error
-from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit, ManagedObjects
+from rke2_acceptance.components.argocd.cli import quote_error
+from rke2_acceptance.components.argocd.config_map_usage import ConfigMapUsage
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
+from rke2_acceptance.components.argocd.drift_target import (
+    DriftTarget,
+    TargetSearch,
+    require_self_healing,
+)
+from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
 
@@ -37,7 +45,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.host.clocks import Skew
-    from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference, Operation
+    from rke2_acceptance.cluster.queries.kube.argocd import Operation
     from rke2_acceptance.drills.context import DrillContext
 
 _LOG_FIELDS = {"host": KUBERNETES}
@@ -71,66 +79,7 @@ def get_deferral_reason(application: Application, cluster: Cluster, clock: Skew 
             )
         )
     message = f"{application} is Synced and manages 0 resources: nothing can drift"
-    return Finding(message, hint="run this drill once kubernetes/platform has a workload")
-
-
-def list_drift_candidates(
-    application: Application, cluster: Cluster
-) -> tuple[ManagedResource, ...]:
-    """Return the managed ConfigMaps that are safe to edit, in the Application's order.
-
-    Those that Kubernetes, Cilium or Argo CD depend on are excluded. Other kinds are never edited,
-    because that could destroy data, credentials or dependent objects.
-    """
-    candidates = tuple(
-        resource
-        for resource in application.status.resources
-        if (resource.group, resource.kind) == ("", "ConfigMap")
-        and _would_self_heal(resource, application)
-        and resource.name != "kube-root-ca.crt"
-        and resource.namespace not in {"", get_argocd_namespace(cluster)}
-        and not resource.namespace.startswith(("kube-", "cilium"))
-    )
-    if candidates:
-        return candidates
-    kinds = excerpt(", ".join(sorted({resource.kind for resource in application.status.resources})))
-    message = (
-        f"{application} manages no ConfigMap outside the system's namespaces that it would heal"
-    )
-    details = [
-        f"it manages {kinds}",
-        "hooks and objects that are ignored, not Synced or due for pruning do not count",
-    ]
-    hint = Fix("add one to Git: the drill edits nothing else")
-    raise InconclusiveError(Finding(message, details=details, hint=hint))
-
-
-def _would_self_heal(resource: ManagedResource, application: Application) -> bool:
-    """Return whether Argo CD would undo an edit. It ignores hooks and what has left Git."""
-    if resource.sync != "Synced" or resource.hook or resource.requires_pruning:
-        return False
-    return not any(_ignores_data(rule, resource) for rule in application.spec.ignore_differences)
-
-
-def _ignores_data(rule: IgnoredDifference, resource: ManagedResource) -> bool:
-    """Return whether the `ignoreDifferences` rule covers more of the resource than its metadata."""
-    matches = (
-        fnmatchcase(resource.group, rule.group)
-        and fnmatchcase(resource.kind, rule.kind)
-        and rule.namespace in {"", resource.namespace}
-        and rule.name in {"", resource.name}
-    )
-    paths = (*rule.json_pointers, *rule.jq_path_expressions)
-    return matches and any(not path[1:].startswith("metadata") for path in paths)
-
-
-def get_uneditable_reason(config_map: ConfigMap | None) -> str:
-    """Return why the drill cannot edit the ConfigMap, or "" if it can."""
-    if config_map is None:
-        return "does not exist: wait until it is synced (G.6)"
-    if config_map.immutable:
-        return "is immutable"
-    return "" if config_map.data_from_git else "has no data"
+    return Finding(message, hint=f"run this drill once {get_source_path(cluster)} has a workload")
 
 
 @dataclass(slots=True)
@@ -260,22 +209,28 @@ class DriftDrill:
             defer(reason)
         context.lock()
         context.require_no_restore_guard(*context.cluster.control_planes)
-        target, config_map = context.or_placeholder(
-            lambda: self._choose_config_map(before), (_PLACEHOLDER_TARGET, ConfigMap.placeholder())
-        )
-        edit, version = (
-            ConfigMapEdit.from_config_map(config_map),
-            config_map.metadata.resource_version,
-        )
-        tracker = SelfHealTracker(
-            context.or_placeholder(lambda: self._require_healthy_application(clock), before),
-            config_map,
-            target,
-        )
-        self._record("target", f"{edit}, data.{edit.entry}, resourceVersion {version}")
+        target = self._choose_target(before)
+        config_map = target.config_map
+        edit = ConfigMapEdit.from_config_map(config_map)
+        fetch_owner: Callable[[], Application | None] = self._argocd.application.refresh
+        if target.application is not before:
+            child = target.application
+            fetch_owner = partial(
+                self._argocd.child_application.refresh, child.namespace, child.name
+            )
+
+        def fetch_baseline() -> Application:
+            # Any sync after this moment is attributed to the edit.
+            root = self._require_healthy_application(clock)
+            owner = root if target.application is before else fetch_owner()
+            return require_self_healing(owner, target, context.cluster)
+
+        baseline = context.or_placeholder(fetch_baseline, before)
+        tracker = SelfHealTracker(baseline, config_map, target.resource)
+        self._announce_target(target, edit)
         with context.undo_on_error(partial(self._undo, edit, config_map), "it is not healed"):
             edit.apply(context, config_map)
-            check = partial(self._check_healed, edit, tracker)
+            check = partial(self._check_healed, edit, tracker, fetch_owner)
             context.wait_until_passes(check, f"Argo CD restores {edit}", within=timeout)
         healed_message = "Argo CD restored it"
         Recovery(context, log_fields=_LOG_FIELDS).finish(None, healed_message, seen=healed_message)
@@ -290,34 +245,48 @@ class DriftDrill:
         return application
 
     def _require_healthy_application(self, clock: Skew | Unknown) -> Application:
-        """Fetch the root Application, require that it is Synced and Healthy, and return it.
-
-        This is the baseline: any later sync is attributed to the edit.
-        """
+        """Fetch the root Application, require that it is Synced and Healthy, and return it."""
         application = self._fetch_application()
         self._context.require(
             lambda: check_root_application(application, self._context.cluster, clock)
         )
         return application
 
-    def _choose_config_map(self, application: Application) -> tuple[ManagedResource, ConfigMap]:
-        """Return the first managed ConfigMap that can be edited, with its resource entry."""
-        details = []
-        for resource in list_drift_candidates(application, self._context.cluster):
-            config_map = self._argocd.observer_for(ManagedObjects).config_map.refresh(
-                resource.namespace, resource.name
-            )
-            if config_map is not None and not get_uneditable_reason(config_map):
-                return resource, config_map
-            details.append(f"{excerpt(str(resource))} {get_uneditable_reason(config_map)}")
-        hint = Fix("add a ConfigMap with data to Git")
-        raise InconclusiveError(
-            Finding(f"no ConfigMap of {application} can be edited", details=details, hint=hint)
-        )
+    def _choose_target(self, root: Application) -> DriftTarget:
+        """Return a ConfigMap of the root Application, or else one of a child Application."""
+        search = TargetSearch(self._argocd, root)
+        placeholder = DriftTarget(root, _PLACEHOLDER_TARGET, ConfigMap.placeholder())
+        target = self._context.or_placeholder(search.find_in_root, placeholder)
+        if isinstance(self._context, DryRunContext):
+            self._plan_child_requests(self._context)
+        return target or search.require_in_children()
 
-    def _check_healed(self, edit: ConfigMapEdit, tracker: SelfHealTracker) -> Findings:
+    def _plan_child_requests(self, context: DryRunContext) -> None:
+        """Plan the requests for child Applications, because a plan cannot know if any exist."""
+        child = (make_placeholder("namespace"), make_placeholder("child"))
+        usage = self._argocd.observer_for(ConfigMapUsage)
+        namespace = get_target_namespace(context.cluster)
+        with context.planner.only_if("the root Application has no suitable ConfigMap"):
+            context.or_placeholder(lambda: self._argocd.child_application.refresh(*child), None)
+            context.or_placeholder(lambda: usage.used_names.refresh(namespace), None)
+
+    def _announce_target(self, target: DriftTarget, edit: ConfigMapEdit) -> None:
+        """Name the ConfigMap on the console before it is edited, and record it."""
+        version = target.config_map.metadata.resource_version
+        self._record("target", f"{edit}, data.{edit.entry}, resourceVersion {version}")
+        message = f"{edit} of {target.application} will get a newline in data.{edit.entry}"
+        if target.usage:
+            message += f"; {target.usage}"
+        self._context.show_line(message)
+
+    def _check_healed(
+        self,
+        edit: ConfigMapEdit,
+        tracker: SelfHealTracker,
+        fetch_owner: Callable[[], Application | None],
+    ) -> Findings:
         """Return findings until Argo CD has reverted the edit, then record that sync."""
-        application = self._argocd.application.refresh()
+        application = fetch_owner()
         findings = tracker.check_healed(application, edit.fetch_config_map(self._context))
         if application is not None and not findings:
             history = (

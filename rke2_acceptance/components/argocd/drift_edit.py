@@ -125,7 +125,7 @@ class ConfigMapEdit(JsonModel, frozen=True):
     @property
     def manual_revert_hint(self) -> str:
         """Return instructions for reverting the edit by hand."""
-        return Fix(f"remove the trailing newline from data.{self.entry} of {self}, or sync root")
+        return Fix(f"remove the trailing newline from data.{self.entry} of {self}")
 
     def __str__(self) -> str:
         return f"ConfigMap {self.namespace}/{self.name}"

@@ -33,6 +33,7 @@ from rke2_acceptance.components.argocd.cli import (
     RepositoryList,
     format_argocd_hint,
     get_argocd_namespace,
+    normalize_repository_url,
     quote_error,
     redact_url_credential,
 )
@@ -58,7 +59,7 @@ _TIME_RESOLUTION_SECONDS: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class RepositorySecret:
-    """A Secret that registers a repository. `created_by_cli` means `argocd repo add` made it."""
+    """A repository's Secret. `created_by_cli` means that Argo CD's CLI or UI has written it."""
 
     name: str
     url: str
@@ -95,7 +96,7 @@ def parse_repository_secrets(text: str) -> tuple[RepositorySecret, ...]:
             type=secret.read_text("type"),
             has_username=bool(secret.read_text("username").strip()),
             has_password=bool(secret.read_text("password").strip()),
-            created_by_cli="managed-by" in secret.metadata.annotations,
+            created_by_cli=secret.metadata.annotations.get("managed-by") == "argocd.argoproj.io",
         )
         for secret in parse_list(text, Secret)
     )
@@ -114,7 +115,9 @@ def check_repository_connected(
     url, name = require_inventory_names(
         cluster, "infrastructure_repository", "argocd_repository_secret"
     )
-    matching = [connection for connection in repositories.connections if connection.repo == url]
+    matching = [
+        connection for connection in repositories.connections if _is_same_url(connection.repo, url)
+    ]
     findings = [
         Finding(reason, hint=_RECREATE_SECRET_HINT)
         for reason in _check_repository_secret(secrets, name, url)
@@ -152,25 +155,30 @@ def _check_repository_secret(
     if not matching:
         yield f"no Secret {name} has the label {_REPOSITORY_LABEL}"
     for secret in matching:
-        if secret.url != url:
+        if not _is_same_url(secret.url, url):
             yield Finding(f"Secret {name} is for {excerpt(secret.url)}", expected=f"expected {url}")
         if secret.type != "git":
             yield Finding(f"Secret {name} has type {excerpt(secret.type)}", expected="expected git")
         for key, is_set in (("username", secret.has_username), ("password", secret.has_password)):
             if not is_set:
                 yield f"Secret {name} has no {key}"
-        if secret.created_by_cli:
-            yield (
-                f"Secret {name} was created by `argocd repo add`, which exposes it in the "
-                f"process list"
-            )
+
+
+def list_repository_warnings(secrets: Sequence[RepositorySecret], cluster: Cluster) -> list[str]:
+    """Return a warning if the repository's token may have been passed on a command line."""
+    return [
+        f"Secret {secret.name} was written by Argo CD's CLI or UI; if its token was passed to "
+        "`argocd repo add --password`, replace it, because the process list has shown it"
+        for secret in secrets
+        if secret.created_by_cli and secret.name == cluster.names.get("argocd_repository_secret")
+    ]
 
 
 def _check_other_secrets(others: Iterable[RepositorySecret], url: str) -> Iterator[Finding]:
     """Yield a finding for each other Secret with the same URL, or a credential in its URL."""
     for secret in others:
         prefix, details = f"Secret {excerpt(secret.name)} registers", [excerpt(secret.url)]
-        if _normalize_url(secret.url) == _normalize_url(url):
+        if _is_same_url(secret.url.rstrip("/"), url.rstrip("/")):
             yield Finding(
                 f"{prefix} the repository too", details=details, hint=Fix("remove that Secret")
             )
@@ -180,9 +188,9 @@ def _check_other_secrets(others: Iterable[RepositorySecret], url: str) -> Iterat
             yield Finding(f"{prefix} a URL with a credential in it", details=details, hint=hint)
 
 
-def _normalize_url(url: str) -> str:
-    """Normalize a URL as Argo CD does for comparison, ignoring case and a `.git` suffix."""
-    return url.strip().casefold().rstrip("/").removesuffix(".git")
+def _is_same_url(first: str, second: str) -> bool:
+    """Return whether Argo CD takes both URLs for the same repository."""
+    return normalize_repository_url(first) == normalize_repository_url(second)
 
 
 def _describe_failure(error: str, cluster: Cluster) -> Finding:

@@ -16,6 +16,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
+    list_last_sync_warnings,
     parse_application,
     summarize_application,
     summarize_last_sync,
@@ -117,6 +118,18 @@ def test_status_text_is_parsed_unchanged(text, sync):
         {f"{LAST_SYNC}.syncResult.source.repoURL": URL},
         {f"{LAST_SYNC}.syncResult.source": SOURCE},
         {f"{LAST_SYNC}.startedAt": ...},
+        # The controller's clock was set back during the sync.
+        {f"{LAST_SYNC}.finishedAt": at(-7200)},
+        {"spec.source.repoURL": URL.removesuffix(".git")},
+        {"spec.source.path": "./kubernetes/platform/"},
+        {"spec.source.targetRevision": "refs/heads/main"},
+        {
+            "spec.source": ...,
+            "spec.sources": [SOURCE],
+            "status.sync": {"status": "Synced", "revisions": ["b610209"]},
+            "status.sync.comparedTo": {"source": {"repoURL": ""}, "sources": [SOURCE]},
+            f"{LAST_SYNC}.syncResult": {"revisions": ["b610209"], "sources": [SOURCE]},
+        },
     ],
 )
 def test_a_synced_and_healthy_application_passes(changes):
@@ -149,6 +162,8 @@ PERMANENT_PROBLEMS = [
     {"spec.source.targetRevision": "HEAD"},
     {"spec.source": ...},
     {"spec.sources": [SOURCE, SOURCE]},
+    # The list overrides `source`.
+    {"spec.sources": [SOURCE | {"path": "other"}]},
     {"spec.destination": {}},
     {"spec.destination.namespace": "default"},
     *({"spec.destination.server": value} for value in ("https://10.9.9.9:6443", "")),
@@ -225,16 +240,32 @@ def test_an_inventory_without_the_repository_is_inconclusive():
         ),
         ({f"{LAST_SYNC}.syncResult": {}}, "does not report its revision", False),
         ({LAST_SYNC: {"phase": "Succeeded"}}, "(finishedAt) and its revision", False),
-        ({f"{LAST_SYNC}.finishedAt": at(-7200)}, "finished before it started", False),
         ({f"{LAST_SYNC}.syncResult.source.repoURL": "https://x/y.git"}, "its last sync used", True),
         ({f"{LAST_SYNC}.syncResult.source": SOURCE | {"path": "old"}}, "sync used `old`", True),
         ({f"{LAST_SYNC}.operation.sync.dryRun": True}, "was a dry run", True),
     ],
 )
 def test_an_unsuccessful_or_incomplete_sync_fails(changes, message, is_permanent):
-    (finding,) = check_last_sync_succeeded(application(changes), CLUSTER)
+    history = {"status.history": []} if is_permanent else {}
+    (finding,) = check_last_sync_succeeded(application(changes, history), CLUSTER)
     assert (message in finding, "\n" in finding, isinstance(finding, PermanentFinding)) == (
         True,
         False,
         is_permanent,
     )
+
+
+@pytest.mark.parametrize(
+    "last_sync",
+    [
+        {f"{LAST_SYNC}.phase": "Failed"},
+        {f"{LAST_SYNC}.operation.sync.dryRun": True},
+        {f"{LAST_SYNC}.syncResult.source": SOURCE | {"path": "old"}},
+    ],
+)
+def test_a_finished_sync_only_warns_while_the_cluster_matches_git(last_sync):
+    assert check_last_sync_succeeded(application(last_sync), CLUSTER) == ()
+    (warning,) = list_last_sync_warnings(application(last_sync), CLUSTER)
+    assert "an earlier sync succeeded" in warning
+    for problem in TRANSIENT_PROBLEMS + PERMANENT_PROBLEMS:
+        assert check_last_sync_succeeded(application(last_sync, problem), CLUSTER)

@@ -13,6 +13,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
+    list_last_sync_warnings,
     parse_application,
     summarize_last_sync,
 )
@@ -23,7 +24,7 @@ from rke2_acceptance.components.argocd.cli import (
     find_fatal_message,
     quote_error,
 )
-from rke2_acceptance.components.argocd.drift import list_drift_candidates
+from rke2_acceptance.components.argocd.drift_target import list_drift_candidates
 from rke2_acceptance.components.argocd.repository import check_repository_connected
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from selftests.components.argocd.test_application import CLOCK, CLUSTER, NOW, URL
@@ -88,7 +89,7 @@ def test_real_applications_give_their_causes(title, g6, g7):
     app = application(title)
     for findings, causes in (
         (check_root_application(app, CLUSTER, CLOCK), g6),
-        (check_last_sync_succeeded(app, CLUSTER), g7),
+        (check_last_sync_succeeded(app, CLUSTER) or list_last_sync_warnings(app, CLUSTER), g7),
     ):
         assert bool(findings) == bool(causes), findings
         assert [cause for cause in causes if cause not in " ".join(findings)] == []
@@ -182,9 +183,10 @@ def test_other_connection_errors_get_their_own_advice(error, advice):
         ("argocd-server is down", "Failed to establish connection", "logs deploy/argocd-server"),
     ],
 )
-def test_the_fatal_line_is_quoted_and_the_noise_is_not(title, cause, advice):
+@pytest.mark.parametrize("query", ["repositories", "require_login"])
+def test_the_fatal_line_is_quoted_and_the_noise_is_not(query, title, cause, advice):
     with pytest.raises(InconclusiveError) as raised:
-        cli(title, "repo list").repositories()
+        getattr(cli(title, "repo list"), query)()
     assert cause in str(raised.value)
     assert advice in str(raised.value)
     assert "UnhandledError" not in str(raised.value)
@@ -229,3 +231,10 @@ def test_a_long_error_never_shows_a_part_of_a_word(before, after):
     assert redact(word) in quoted or not any(
         part in quoted for part in ("user", "made", "password")
     )
+
+
+def test_a_server_without_tls_gets_advice_on_the_login():
+    stderr = b'{"level":"fatal","msg":"Failed to establish connection to 127.0.0.1:40000: EOF"}'
+    client = ReplayClient(lambda request: CommandResult(request, 1, b"", stderr, NOW, 1))
+    with pytest.raises(InconclusiveError, match="add --plaintext"):
+        ArgoCdCli(CLUSTER, client).repositories()

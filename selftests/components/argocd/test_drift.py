@@ -13,10 +13,12 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.drift import (
     SelfHealTracker,
     get_deferral_reason,
+)
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
+from rke2_acceptance.components.argocd.drift_target import (
     get_uneditable_reason,
     list_drift_candidates,
 )
-from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from selftests.components.argocd.test_application import (
     CLOCK,
     CLUSTER,
@@ -153,10 +155,9 @@ def test_nothing_but_a_config_map_of_the_platform_is_ever_changed():
     assert list_drift_candidates(
         replace(BEFORE, status=ApplicationStatus(resources=rows)), CLUSTER
     ) == (rows[0],)
-    with pytest.raises(InconclusiveError):
-        list_drift_candidates(
-            replace(BEFORE, status=ApplicationStatus(resources=rows[1:])), CLUSTER
-        )
+    assert not list_drift_candidates(
+        replace(BEFORE, status=ApplicationStatus(resources=rows[1:])), CLUSTER
+    )
 
 
 @pytest.mark.parametrize(

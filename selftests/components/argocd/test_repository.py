@@ -19,6 +19,7 @@ from rke2_acceptance.components.argocd.cli import (
 from rke2_acceptance.components.argocd.repository import (
     RepositorySecret,
     check_repository_connected,
+    list_repository_warnings,
     parse_repository_secrets,
 )
 from selftests.components.argocd.test_application import CLOCK, CLUSTER, READ, URL, at
@@ -79,7 +80,7 @@ def test_a_repository_that_was_just_reached_passes():
         ([connection()], [replace(EXPECTED_SECRET, name="repo-1")]),
         ([connection()], [replace(EXPECTED_SECRET, url="https://(credential)@github.com/a.git")]),
         ([connection()], [replace(EXPECTED_SECRET, type="helm")]),
-        ([connection()], [replace(EXPECTED_SECRET, created_by_cli=True)]),
+        ([connection("Failed")], [replace(EXPECTED_SECRET, created_by_cli=True)]),
         *(
             ([connection()], [replace(EXPECTED_SECRET, **{key: False})])
             for key in ("has_username", "has_password")
@@ -141,3 +142,14 @@ def test_an_empty_message_is_not_quoted():
     with pytest.raises(InconclusiveError) as raised:
         check_repositories([connection("Unknown")])
     assert "nothing" not in str(raised.value)
+
+
+def test_a_secret_that_argo_cd_has_written_only_warns():
+    secrets = [replace(EXPECTED_SECRET, created_by_cli=True)]
+    assert check_repositories([connection()], secrets) == ()
+    assert len(list_repository_warnings(secrets, CLUSTER)) == 1
+    assert list_repository_warnings([EXPECTED_SECRET], CLUSTER) == []
+
+
+def test_the_url_may_lack_its_git_suffix():
+    assert check_repositories([connection(repo=BARE)], [replace(EXPECTED_SECRET, url=BARE)]) == ()

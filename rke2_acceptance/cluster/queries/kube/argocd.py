@@ -91,7 +91,7 @@ class ApplicationSpec(Struct, frozen=True):
 
     project: str = ""
     source: _Source = _Source()
-    sources: tuple[Struct, ...] = ()
+    sources: tuple[_Source, ...] = ()
     destination: _Destination = _Destination()
     sync_policy: _SyncPolicy = _SyncPolicy()
     ignore_differences: tuple[IgnoredDifference, ...] = ()
@@ -114,6 +114,8 @@ class _OperationRequest(Struct, frozen=True):
 class _SyncResult(Struct, frozen=True):
     revision: str = ""
     source: _RepoPath = _RepoPath()
+    revisions: tuple[str, ...] = ()
+    sources: tuple[_RepoPath, ...] = ()
     resources: tuple[ManagedResource, ...] = ()
 
 
@@ -159,12 +161,14 @@ class Operation(Struct, frozen=True):
 
 class _ComparedTo(Struct, frozen=True):
     source: _Source = _Source()
+    sources: tuple[_Source, ...] = ()
 
 
 class _SyncStatus(Struct, frozen=True):
     status: str = ""
     revision: str = ""
     compared_to: _ComparedTo | UnsetType = UNSET
+    revisions: tuple[str, ...] = ()
 
 
 class _Condition(Struct, frozen=True):

@@ -51,6 +51,10 @@ GATES: tuple[Gate, ...] = (
             "stage `reencrypt_finished` is accepted like `start`, because it remains after a "
             "completed rotation; the hash annotations are also counted"
         ),
+        extra_demands=(
+            "every server must have the hash annotation, because `All hashes match` skips a "
+            "server without it"
+        ),
     ),
     Gate(
         id="G.4",
@@ -67,6 +71,10 @@ GATES: tuple[Gate, ...] = (
             "after a CLEANUP STOP, you can attest that you revoked the token, but never that the "
             "Secret is encrypted"
         ),
+        extra_demands=(
+            "the initial admin password must be encrypted too, because it gives access to the "
+            "cluster"
+        ),
     ),
     Gate(
         id="G.5",
@@ -80,6 +88,11 @@ GATES: tuple[Gate, ...] = (
             "`repo list` has no CONNECTION STATUS column and caches its result for an hour, so "
             f"it is run with JSON output and --refresh hard; {_PORT_FORWARD_DEVIATION}"
         ),
+        extra_demands=(
+            "the connection must have just been tested, because a cached result can hide an "
+            "expired token; the root Application's project must be allowed to use the repository,"
+            " and no repository's URL may expose a credential"
+        ),
     ),
     Gate(
         id="G.6",
@@ -89,12 +102,17 @@ GATES: tuple[Gate, ...] = (
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="root app not Synced+Healthy after `argocd app wait`: look at its conditions",
         queries=("argocd.application",),
+        extra_demands=(
+            "the status must be recent and describe the current source, and the Application must "
+            "have no error or pending deletion, because it can stay Synced and Healthy despite "
+            "these"
+        ),
     ),
     Gate(
         id="G.7",
         short_title="the root Application's sync succeeded",
         phase=Phase.G,
-        title="the root Application's last sync Succeeded, at a known time and revision",
+        title="a sync of the root Application has Succeeded, and no further sync is needed",
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="the sync did not succeed: read its message, correct Git, never the cluster",
         queries=("argocd.application",),
@@ -124,6 +142,10 @@ GATES: tuple[Gate, ...] = (
         deviation=(
             "Argo CD writes no history entry when it heals only some objects; the gate therefore "
             "checks the changed object, and looks for a newer automated sync of that object"
+        ),
+        extra_demands=(
+            "the root Application or a self-healing child must manage a ConfigMap, because "
+            "editing another kind of object could destroy data"
         ),
     ),
     Gate(

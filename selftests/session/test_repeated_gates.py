@@ -22,7 +22,7 @@ MISCONFIGURED_PEERS = [
             "text": "cluster-cidr: 10.42.0.0/16",
         }
     },
-    {"keepalived-nopreempt": "rke-cp03"},
+    {"check-script-content": {"node": "rke-cp03", "content": "always-well"}},
 ]
 
 

@@ -47,7 +47,7 @@ def test_a_known_failure_blocks_drills(tmp_path, phase, gates):
 @pytest.mark.parametrize(
     ("fault", "verdict"),
     [
-        ({"keepalived-nopreempt": "rke-cp02"}, "FAIL"),
+        ({"check-script-content": {"node": "rke-cp02", "content": "always-well"}}, "FAIL"),
         ({"exit-status": {"command": "keepalived -t"}}, "UNKNOWN"),
     ],
 )

@@ -28,6 +28,7 @@ from ..helpers import (
     describe_unit,
     format_taints,
     get_control_plane_taint,
+    has_taint,
     retry,
     soft_checks,
     softly,
@@ -107,7 +108,7 @@ def test_the_control_planes_have_their_taint(
             assert name in taints, f"{name} is not registered under that name"
     for name, observed in taints.items():
         with softly(name, fix):
-            assert taint in observed, f"its taints are {observed}, expected {taint}"
+            assert has_taint(observed, taint), f"its taints are {observed}, expected {taint}"
     record("observed", describe_taints(taints))
 
 
@@ -128,7 +129,7 @@ def test_the_kubelets_kubeconfig_is_private(host: Host, node: Node, record: Reco
         repair = f"on {node.name}: sudo chown root {file.path} && sudo chmod 600 {file.path}"
         with explain_failure(hint=Fix(repair)):
             assert owner == "root", f"kubelet.kubeconfig belongs to {owner}, expected root"
-            assert mode == 0o600, f"kubelet.kubeconfig has mode {mode:o}, expected 600"
+            assert mode in {0o600, 0o400}, f"kubelet.kubeconfig has mode {mode:o}, expected 600"
         assert file.size > 0, "kubelet.kubeconfig is empty, expected the kubelet's settings"
     record("observed", f"{file.path} belongs to {owner} and has mode {mode:o}.")
 

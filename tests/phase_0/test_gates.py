@@ -5,11 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.common.messages.text import format_count
-from rke2_acceptance.components.preconditions.ansible_hosts import check_ansible_inventory
+from rke2_acceptance.components.preconditions.ansible_hosts import (
+    check_ansible_inventory,
+    list_ansible_warnings,
+)
 from rke2_acceptance.components.preconditions.checkouts import (
+    NoCheckout,
     check_infrastructure_checkout,
     check_required_adrs_merged,
+    require_adrs_attested,
     summarize_checkout,
 )
 from rke2_acceptance.components.preconditions.group_variables import (
@@ -48,12 +54,17 @@ if TYPE_CHECKING:
 
 
 @gate("0.1")
-def test_the_decisions_are_merged(checkouts: Checkouts, record: Record) -> None:
+def test_the_decisions_are_merged(
+    checkouts: Checkouts, statement: Statement, cluster: Cluster, record: Record
+) -> None:
     """Runbook 0.1: ADR-0004 and ADR-0005 merged in docs main (merge commit 5740404).
 
     STOP: the decisions are not merged.
     """
-    docs = checkouts.docs()
+    docs = checkouts.docs() if "docs" in cluster.controller else None
+    if docs is None or isinstance(docs.checkout, NoCheckout):
+        require_adrs_attested(statement, cluster)
+        return
     summary = summarize_checkout(docs.checkout)
     record("docs", summary)
     require_no_findings(check_required_adrs_merged(docs))
@@ -114,10 +125,11 @@ def test_the_ansible_inventory_reaches_every_vm(
     STOP: render the inventory again.
     """
     inventory = ansible_hosts.rendered_inventory()
+    record_warnings(record, list_ansible_warnings(inventory, cluster))
     require_no_findings(check_ansible_inventory(inventory, cluster))
     record(
         "observed",
-        "The rendered inventory has mode 600 and lists "
+        "The rendered inventory is private and lists "
         f"{format_count(len(inventory.hosts), 'host')}, including localhost. It reaches the VMs "
         f"through {cluster.admin_host}.",
     )

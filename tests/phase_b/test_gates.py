@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voters_where_applied,
     merge_alarm_findings,
@@ -17,7 +18,7 @@ from rke2_acceptance.components.nodes.readiness import (
     summarize_ready_states,
 )
 from rke2_acceptance.components.nodes.rke2 import Rke2, check_rke2_config
-from rke2_acceptance.components.vip.design import check_keepalived_config
+from rke2_acceptance.components.vip.design import check_keepalived_config, list_keepalived_warnings
 
 from ..helpers import (
     Record,
@@ -169,7 +170,9 @@ def test_keepalived_is_configured_as_designed(
     """
     servers = sorted(rke2.applied_servers().names)
     record("applied", servers)
-    require_no_findings(check_keepalived_config(keepalived.configuration(), cluster))
+    configuration = keepalived.configuration()
+    record_warnings(record, list_keepalived_warnings(configuration, cluster))
+    require_no_findings(check_keepalived_config(configuration, cluster))
     record(
         "observed",
         f"On {join_words(servers)}, keepalived has the inventory's router ID, priority and "

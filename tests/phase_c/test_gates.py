@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.etcd.etcd import (
     check_etcd_voter_on_every_server,
@@ -25,6 +26,7 @@ from rke2_acceptance.components.nodes.server_ports import (
 from rke2_acceptance.components.pods.placement import (
     check_no_workload_on_servers,
     list_finished_pods_on_servers,
+    list_placement_warnings,
     require_servers_registered,
 )
 from rke2_acceptance.operations.health.rolls import explain_etcd_versions
@@ -164,6 +166,7 @@ def test_no_platform_workload_runs_on_a_control_plane(
     """
     pod_list = pods.via_kubectl()
     record("finished", list_finished_pods_on_servers(pod_list, cluster))
+    record_warnings(record, list_placement_warnings(pod_list, cluster))
     findings = check_all(
         lambda: check_no_workload_on_servers(pod_list, cluster),
         lambda: require_servers_registered(nodes.via_kubectl(), cluster),
@@ -172,6 +175,6 @@ def test_no_platform_workload_runs_on_a_control_plane(
     servers = join_words(node.name for node in cluster.control_planes)
     record(
         "observed",
-        f"Of {format_count(len(pod_list.pods), 'pod')} in the cluster, none is a workload that "
-        f"runs on a server ({servers}).",
+        f"Of {format_count(len(pod_list.pods), 'pod')} in the cluster, none is an ordinary "
+        f"workload that runs on a server ({servers}).",
     )

@@ -283,7 +283,7 @@ def _check_node_config(
 ) -> Iterator[Finding]:
     """Yield a finding for each unexpected permission or setting in a node's RKE2 config."""
     directory, values, network = settings.folder, settings.values, cluster.network
-    if not isinstance(directory, Unknown) and directory != _EXPECTED_CONFIG_DIRECTORY:
+    if not isinstance(directory, Unknown) and not _is_private_directory(directory):
         observed = sanitize(str(directory or "missing"), 80)
         yield Finding(
             f"{RKE2_CONFIG} is {observed}", details=[f"expected {_EXPECTED_CONFIG_DIRECTORY}"]
@@ -329,6 +329,15 @@ def _check_node_config(
             f"RKE2's server is {join}, but this server has joined no other",
             details=[_KEEP_SERVER_WARNING],
         )
+
+
+def _is_private_directory(directory: FileStat | None) -> bool:
+    """Return whether the directory has the runbook's owner and mode, or stricter ones."""
+    expected = _EXPECTED_CONFIG_DIRECTORY
+    if directory is None or (directory.kind, directory.user) != (expected.kind, expected.user):
+        return False
+    widest_mode = expected.mode if directory.group == expected.group else 0o700
+    return files.is_as_strict_as(directory.mode, widest_mode)
 
 
 def _normalize_address(text: str, parse: Callable[[str], object]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.cluster.inventory.cluster import Taint
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -15,11 +16,12 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.messages.text import join_abbreviated
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.kube.nodes import NodeList
     from rke2_acceptance.cluster.queries.kube.pods import Pod, PodList
 
@@ -30,7 +32,8 @@ _CALICO_NAMESPACES = frozenset({"calico-system", "tigera-operator"})
 def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Findings:
     """Return a finding for each platform workload pod on a server.
 
-    Only mirror pods, DaemonSet pods and pods of kube-system or Calico may run there.
+    System pods may run there, and so may pods that tolerate the servers' taint, unless they have
+    or select the worker label.
     """
     move_workload = Fix(
         "Have its owner move or remove the workload. Tainting the server with NoSchedule keeps "
@@ -49,9 +52,7 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
                 hint=move_workload,
             )
             for pod in pod_list.on_node(node)
-            if not pod.finished
-            and not (cluster.network.cni is Cni.CALICO and pod.namespace in _CALICO_NAMESPACES)
-            and (reason := _get_platform_workload_reason(pod, cluster.worker_label))
+            if not pod.finished and (reason := _get_platform_workload_reason(pod, cluster))
         ]
         if not any(pod.mirror for pod in pod_list.on_node(node)):
             reason = "etcd and kube-apiserver run there, so the list is not complete"
@@ -61,6 +62,20 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
                 )
             )
     return combine_findings(findings, unknown)
+
+
+def list_placement_warnings(pod_list: PodList, cluster: Cluster) -> list[str]:
+    """Return a warning about the pods that may run on a server only because of a toleration."""
+    names = [
+        f"{excerpt(str(pod))} on {server.name}"
+        for server in cluster.control_planes
+        for pod in pod_list.on_node(server.name)
+        if not (pod.finished or _is_system_pod(pod, cluster))
+        and not _get_platform_workload_reason(pod, cluster)
+    ]
+    if not names:
+        return []
+    return [f"check that these pods need to tolerate the servers' taint: {join_abbreviated(names)}"]
 
 
 def require_servers_registered(registered: NodeList, cluster: Cluster) -> Findings:
@@ -99,12 +114,28 @@ def list_finished_pods_on_servers(pod_list: PodList, cluster: Cluster) -> dict[s
     }
 
 
-def _get_platform_workload_reason(pod: Pod, label: Label | None) -> str:
+def _get_platform_workload_reason(pod: Pod, cluster: Cluster) -> str:
     """Return why the pod counts as a platform workload, or an empty string if it does not."""
+    label = cluster.worker_label
     if label and label in pod.labels:
         return f"it has the label {label.key}={label.value}"
     if label and label in pod.requested_node_labels:
         return f"it selects nodes with {label.key}={label.value}"
-    if pod.namespace != "kube-system" and not pod.mirror and "DaemonSet" not in pod.owners:
-        return f"neither a mirror pod nor a DaemonSet pod, owner {', '.join(pod.owners) or 'none'}"
-    return ""
+    if _is_system_pod(pod, cluster) or _tolerates_server_taint(pod, cluster):
+        return ""
+    return f"neither a mirror pod nor a DaemonSet pod, owner {', '.join(pod.owners) or 'none'}"
+
+
+def _is_system_pod(pod: Pod, cluster: Cluster) -> bool:
+    """Return whether it is a mirror pod, a DaemonSet's pod, or a pod of kube-system or Calico."""
+    is_calico = cluster.network.cni is Cni.CALICO and pod.namespace in _CALICO_NAMESPACES
+    return is_calico or pod.namespace == "kube-system" or pod.mirror or "DaemonSet" in pod.owners
+
+
+def _tolerates_server_taint(pod: Pod, cluster: Cluster) -> bool:
+    """Return whether the pod tolerates the inventory's taint, with or without its value."""
+    taint = cluster.control_plane_taint
+    if taint is None:
+        return False
+    forms = (taint, Taint(taint.key, "", taint.effect))
+    return any(toleration.tolerates(form) for toleration in pod.tolerations for form in forms)

@@ -31,6 +31,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.components.preconditions.ssh_jump import (
@@ -63,11 +64,21 @@ LOCALHOST: Final = "localhost"
 _SSH_CONNECTION_TYPES: Final = frozenset({"", "smart", "ssh", "ansible.builtin.ssh"})
 # These variables decide how Ansible connects to the workstation itself.
 _LOCALHOST_VARIABLES: Final = frozenset({"ansible_connection", "ansible_become"})
+# Without the values of these variables, the runbook's claim about a VM cannot be checked.
+_VM_VARIABLES: Final = frozenset(
+    {*_ADDRESS_VARIABLES, "ansible_connection", "ansible_ssh_common_args"}
+)
+_RKE2_GROUPS: Final = frozenset({"rke_control_plane", "rke_platform"})
+_LOCKED_VAULT_ERROR: Final = "no vault secrets"
+_LOCKED_VAULT_MESSAGE: Final = (
+    "group_vars and host_vars were not read, because a vault is locked; "
+    "set ANSIBLE_VAULT_PASSWORD_FILE to include them"
+)
 
 
 @dataclass(frozen=True, slots=True)
 class AnsibleHost:
-    """A host in an Ansible inventory. Variables that are not set are empty.
+    """A host in an Ansible inventory. Variables that are not set or are templates are empty.
 
     Attributes:
         groups: the groups that it belongs to, except `all` and `ungrouped`.
@@ -171,6 +182,8 @@ class _InventoryBuilder:
             "ansible_become",
             *_SSH_ARGUMENT_VARIABLES,
         )
+        templated = tuple(key for key in connection_variables if _is_templated(merged.get(key)))
+        merged = {key: "" if key in templated else value for key, value in merged.items()}
         members = (host for host in self.host_groups if name in self._get_all_groups(host))
         return AnsibleHost(
             name=name,
@@ -182,9 +195,7 @@ class _InventoryBuilder:
             ssh=" ".join(
                 filter(None, (_as_text(merged.get(key)) for key in _SSH_ARGUMENT_VARIABLES))
             ),
-            templated_variables=tuple(
-                key for key in connection_variables if _is_templated(merged.get(key))
-            ),
+            templated_variables=templated,
             same_name_group_hosts=tuple(members) if name in self.group_variables else None,
         )
 
@@ -265,6 +276,7 @@ class RenderedInventory:
     path: str
     facts: FileStat | None
     hosts: tuple[AnsibleHost, ...] = ()
+    has_locked_vault: bool = False
 
 
 class AnsibleHosts(Observer):
@@ -292,7 +304,7 @@ class AnsibleHosts(Observer):
         inventory = self.or_placeholder(
             lambda: _read_rendered_inventory(path, *results), placeholder
         )
-        remote = [host for host in inventory.hosts if host.address and not host.templated_variables]
+        remote = [host for host in inventory.hosts if host.address]
         ssh_arguments = yield {
             host: query_effective_ssh_arguments(cluster, host.ssh, host.address) for host in remote
         }
@@ -325,12 +337,15 @@ def _read_rendered_inventory(
     if (facts := files.read_file_stat(stat_result)) is None:
         return RenderedInventory(path, None)
     content, listed = require_success(cat_result), require_executed(list_result)
+    if listed.rc and _LOCKED_VAULT_ERROR in listed.stderr_text:
+        hosts = parse_stdout(content, parse_ansible_hosts, quote=False)
+        return RenderedInventory(path, facts, hosts, has_locked_vault=True)
     if listed.rc:
         message = f"ansible-inventory exited with status {listed.rc}"
         hint = f"ansible-inventory -i {quote_path(path)} --list"
         details = [
             "its error is not shown, because it may quote a secret",
-            "look for a syntax error, or a vault without ANSIBLE_VAULT_PASSWORD_FILE",
+            "look for a syntax error in group_vars or host_vars",
         ]
         raise InconclusiveError(
             Finding(message, where=WORKSTATION, hint=Diagnose(hint), details=details)
@@ -343,7 +358,7 @@ def _read_rendered_inventory(
 def check_ansible_inventory(inventory: RenderedInventory, cluster: Cluster) -> Findings:
     """Return a finding for each problem with the rendered Ansible inventory.
 
-    The file must have mode 600. `localhost` must be ungrouped, local and unprivileged, and the
+    The file must be private. `localhost` must be ungrouped, local and unprivileged, and the
     cluster's VMs must be reached through the bastion.
     """
     hint = Fix(
@@ -352,13 +367,51 @@ def check_ansible_inventory(inventory: RenderedInventory, cluster: Cluster) -> F
     unknown = (
         Finding(f"{key} of {host.name} is a template", hint=hint)
         for host in inventory.hosts
+        for key in _list_decisive_templates(host, cluster)
+    )
+    findings = [
+        Finding(problem, hint=hint) for problem in _check_file_and_hosts(inventory, cluster)
+    ]
+    if findings and inventory.has_locked_vault:
+        # The variables that were not read may supply what the file lacks.
+        return combine_findings((), [_LOCKED_VAULT_MESSAGE, *findings])
+    return combine_findings(findings, unknown)
+
+
+def list_ansible_warnings(inventory: RenderedInventory, cluster: Cluster) -> list[str]:
+    """Return warnings about other hosts, and about variables that could not be evaluated."""
+    warnings = [_LOCKED_VAULT_MESSAGE] if inventory.has_locked_vault else []
+    templates = {
+        key
+        for host in inventory.hosts
+        if host.name in cluster.vms and not _list_decisive_templates(host, cluster)
         for key in host.templated_variables
-        if (key in _LOCALHOST_VARIABLES if host.name == LOCALHOST else host.name in cluster.vms)
-    )
-    return combine_findings(
-        (Finding(problem, hint=hint) for problem in _check_file_and_hosts(inventory, cluster)),
-        unknown,
-    )
+    }
+    if templates:
+        names = ", ".join(sorted(templates))
+        warnings.append(f"these Ansible variables are templates, and were not checked: {names}")
+    others = [
+        excerpt(host.name)
+        for host in inventory.hosts
+        if host.name not in {LOCALHOST, *cluster.vms} and host.connection != "local"
+    ]
+    if others:
+        names = join_abbreviated(others)
+        warnings.append(f"a play for all hosts also runs on {names}, outside this cluster")
+    return warnings
+
+
+def _list_decisive_templates(host: AnsibleHost, cluster: Cluster) -> list[str]:
+    """Return the host's templated variables without whose values it cannot be checked."""
+    if host.name == LOCALHOST:
+        decisive = _LOCALHOST_VARIABLES
+    elif host.name not in cluster.vms:
+        return []
+    elif host.name != cluster.admin_host and _describe_jump_problem(host.ssh, cluster):
+        decisive = _VM_VARIABLES.union(_SSH_ARGUMENT_VARIABLES)
+    else:
+        decisive = _VM_VARIABLES
+    return [key for key in host.templated_variables if key in decisive]
 
 
 def _check_file_and_hosts(inventory: RenderedInventory, cluster: Cluster) -> Iterator[str]:
@@ -366,7 +419,8 @@ def _check_file_and_hosts(inventory: RenderedInventory, cluster: Cluster) -> Ite
     if inventory.facts is None:
         yield "Ansible's inventory does not exist"
         return
-    if inventory.facts.mode != 0o600 or inventory.facts.kind != "regular file":
+    is_private = files.is_as_strict_as(inventory.facts.mode, 0o600)
+    if not is_private or inventory.facts.kind != "regular file":
         yield Finding(
             f"Ansible's inventory is {inventory.facts}", expected="must be a file of mode 0600"
         )
@@ -380,7 +434,7 @@ def _check_file_and_hosts(inventory: RenderedInventory, cluster: Cluster) -> Ite
             continue
         if name == LOCALHOST:
             yield from _check_localhost(host)
-        if name in expected_addresses and not host.templated_variables:
+        if name in expected_addresses and not _list_decisive_templates(host, cluster):
             yield from (
                 Finding(problem, where=name)
                 for problem in _check_vm_host(host, expected_addresses[name], cluster)
@@ -390,8 +444,12 @@ def _check_file_and_hosts(inventory: RenderedInventory, cluster: Cluster) -> Ite
             members = ", ".join(map(excerpt, host.same_name_group_hosts or ())) or "nothing"
             yield f"a play for {name} runs on {members}: a group has the same name"
     for name, host in hosts.items():
-        if name not in expected_addresses and name != LOCALHOST and host.connection != "local":
-            yield f"Ansible's host {excerpt(name)} is not a VM of this cluster"
+        groups = " and ".join(sorted(_RKE2_GROUPS.intersection(host.groups)))
+        if groups and name not in expected_addresses and name != LOCALHOST:
+            yield Finding(
+                f"Ansible's host {excerpt(name)} is not a VM of this cluster",
+                details=[f"it is in {groups}, so the playbooks would treat it as a node"],
+            )
 
 
 def _check_localhost(host: AnsibleHost) -> Iterator[str]:

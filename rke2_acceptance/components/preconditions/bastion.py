@@ -502,7 +502,9 @@ class Provisioning(Observer):
 def check_bastion_setup(state: BastionState, cluster: Cluster) -> Findings:
     """Return a finding for a wrong checkout, tool or kubeconfig, and for each leftover secret."""
     return check_all(
-        lambda: checkouts.check_checkout_clean_and_reviewed(state.checkout),
+        lambda: checkouts.check_checkout_clean_and_reviewed(
+            checkouts.without_untracked_files(state.checkout)
+        ),
         *(partial(check_tool_version, tool, cluster) for tool in state.tools),
         lambda: _check_bastion_kubeconfig(state.kubeconfig, state.server_kubeconfig, cluster),
         lambda: _check_servers_listed(require_known(state.registered), cluster),

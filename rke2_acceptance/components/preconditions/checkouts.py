@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     check_all,
     combine_findings,
 )
@@ -53,8 +54,11 @@ from rke2_acceptance.components.preconditions.finding_helpers import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
+    from rke2_acceptance.common.findings.attestations import Attestation
 
 # The reviewed branch as last fetched. The full name keeps a branch or tag from shadowing it.
 REVIEWED_REF = "refs/remotes/origin/main"
@@ -75,6 +79,7 @@ _STRICT_GIT_OPTIONS = (
 )
 _STATUS_ARGUMENTS = "status --porcelain --untracked-files=normal --ignore-submodules=none"
 _UNTRACKED_PREFIX = "?? "
+_ANSIBLE_VARIABLES_PATH = re.compile(r"\b(?:group|host)_vars/")
 _UNSHALLOW_ARGUMENTS = Fix("fetch --unshallow origin")
 
 REQUIRED_ADR_FILES: Final = ("ADR-0004-rke2-api-endpoint.md", "ADR-0005-cilium-first-addon.md")
@@ -126,6 +131,7 @@ class Checkout:
         reviewed: whether HEAD is `REVIEWED_REF` or an ancestor of it.
         changes: the lines of `git status --porcelain`, without the files that OpenTofu leaves;
             unknown if Git is set to skip some files.
+        applied_changes: the same, without the untracked files that no playbook loads.
     """
 
     location: CheckoutLocation
@@ -133,6 +139,7 @@ class Checkout:
     contains_commit: bool | Unknown
     reviewed: bool | Unknown
     changes: tuple[str, ...] | Unknown
+    applied_changes: tuple[str, ...] | Unknown = ()
 
 
 def get_bastion_checkout_location(cluster: Cluster) -> CheckoutLocation:
@@ -177,6 +184,8 @@ def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Chec
         observer.cluster, "what the checkout must contain", "`commits: {infrastructure: COMMIT}`"
     )
     read_contains = partial(_contains_commit, location, contains, resolved, shallow)
+    list_changes = partial(_list_uncommitted_changes, location, inside, status, hidden)
+    is_left_by_tofu = partial(_is_left_by_tofu, cluster=observer.cluster)
     return Checkout(
         location,
         head=parse_or_unknown(head, parse_commit_id),
@@ -184,9 +193,8 @@ def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Chec
         if location.commit == "HEAD"
         else value_or_unknown(read_contains),
         reviewed=value_or_unknown(lambda: _is_reviewed(location, reviewed, shallow, status)),
-        changes=value_or_unknown(
-            lambda: _list_uncommitted_changes(observer.cluster, location, inside, status, hidden)
-        ),
+        changes=value_or_unknown(lambda: list_changes(is_left_by_tofu)),
+        applied_changes=value_or_unknown(lambda: list_changes(_is_stray_file)),
     )
 
 
@@ -238,11 +246,11 @@ def _is_ancestor(location: CheckoutLocation, ancestry: Result, shallow: Result) 
 
 
 def _list_uncommitted_changes(
-    cluster: Cluster,
     location: CheckoutLocation,
     work_tree: Result,
     status: Result,
     hidden_files: Result,
+    is_ignored: Callable[[str], bool],
 ) -> tuple[str, ...]:
     """Return the lines of `git status`, or raise `InconclusiveError` if it may hide changes."""
     subdirectory = parse_stdout(require_success(work_tree), parse_work_tree_prefix)
@@ -252,7 +260,7 @@ def _list_uncommitted_changes(
             location.build_finding(message, Fix("config --unset core.worktree"))
         )
     lines = parse_stdout(require_success(status), parse_git_status)
-    if changes := tuple(line for line in lines if not _is_left_by_tofu(line, cluster)):
+    if changes := tuple(line for line in lines if not is_ignored(line)):
         return changes
     if subdirectory:
         # From a subdirectory, Git does not list the skipped files in the rest of the checkout.
@@ -268,6 +276,12 @@ def _list_uncommitted_changes(
             location.build_finding(message, hint, *truncate_detail_lines(paths))
         )
     return ()
+
+
+def _is_stray_file(status_line: str) -> bool:
+    """Return whether a line of `git status` is an untracked file that Ansible would not load."""
+    is_untracked = status_line.startswith(_UNTRACKED_PREFIX)
+    return is_untracked and not _ANSIBLE_VARIABLES_PATH.search(status_line)
 
 
 def _is_left_by_tofu(status_line: str, cluster: Cluster) -> bool:
@@ -345,6 +359,32 @@ def check_checkout_clean_and_reviewed(checkout: Checkout | NoCheckout | Unknown)
             checkout.head, checkout.contains_commit, checkout.reviewed, checkout.changes
         ),
     )
+
+
+def without_untracked_files(
+    checkout: Checkout | NoCheckout | Unknown,
+) -> Checkout | NoCheckout | Unknown:
+    """Return the checkout without the untracked files that do not affect what is applied."""
+    if isinstance(checkout, Checkout):
+        return replace(checkout, changes=checkout.applied_changes)
+    return checkout
+
+
+def list_untracked_file_warnings(checkout: Checkout | NoCheckout | Unknown) -> Findings:
+    """Return a warning about the files that `without_untracked_files` leaves out."""
+    if not isinstance(checkout, Checkout) or isinstance(checkout.changes, Unknown):
+        return ()
+    lines = filter(_is_stray_file, checkout.changes)
+    paths = [line.removeprefix(_UNTRACKED_PREFIX) for line in lines]
+    if not paths:
+        return ()
+    warning = Finding(
+        f"{checkout.location} has untracked files",
+        details=truncate_detail_lines(paths),
+        hint="move them away before phases F and G, which need a clean checkout",
+        level=Level.WARN,
+    )
+    return (warning,)
 
 
 def check_checkout_on_clean_main(checkout: Checkout | NoCheckout, cluster: Cluster) -> Findings:
@@ -425,6 +465,19 @@ def parse_git_paths(text: str) -> tuple[str, ...]:
     if not paths or not all(paths):
         raise ParseError("not a list of paths")
     return paths
+
+
+def require_adrs_attested(get_statement: Callable[[], Attestation], cluster: Cluster) -> None:
+    """Raise `InconclusiveError` unless a person has attested that the decisions are merged."""
+    try:
+        get_statement()
+    except InconclusiveError as error:
+        path = cluster.controller.get("docs")
+        details = [
+            f"there is no checkout at {path}" if path else "the inventory names no checkout",
+            "to have this measured instead, clone the docs and set `controller.docs`",
+        ]
+        raise InconclusiveError(Finding(str(error), details=details)) from None
 
 
 def check_required_adrs_merged(docs: CheckoutWithPaths) -> Findings:

@@ -6,7 +6,14 @@ import re
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    Level,
+    get_level,
+)
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.requests import CommandResult
@@ -31,12 +38,25 @@ if TYPE_CHECKING:
 
 _LOCALHOST_PATTERN = r"(?:127\.0\.0\.1|localhost)"
 _VARIABLE_ASSIGNMENT = re.compile(
-    r"^[ \t]*(?:(?:export|readonly|declare|local)[ \t]+(?:-\w+[ \t]+)?)?"
-    r"(?P<name>[A-Za-z_]\w*)=(?P<quote>[\"']?)(?P<value>[^\"'`\s;]*)(?P=quote)[ \t]*$",
+    r"(?:^|;)[ \t]*(?:(?:export|readonly|declare|local)[ \t]+(?:-\w+[ \t]+)?)?"
+    r"(?P<name>[A-Za-z_]\w*)="
+    r"(?:(?P<quote>[\"']?)(?P<value>[^\"'`\s;]*)(?P=quote)(?=[ \t]*(?:$|;)|[ \t]+#))?",
     re.MULTILINE,
 )
-_VARIABLE_REFERENCE = re.compile(r"\$(?:(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[A-Za-z_]\w*)\})")
+_VARIABLE_REFERENCE = re.compile(
+    r"\$(?:(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[A-Za-z_]\w*)(?::?[-=](?P<default>[^${}]*))?\})"
+)
 _UNRESOLVED_EXPANSION = re.compile(r"\$[A-Za-z_0-9{(@*]|`")
+# These messages of `keepalived -t` mean that a part of the design has no effect, or that a script
+# is open to other users. Its other messages are about options that do not decide who has the VIP.
+_HARMFUL_CONFIG_ERROR = re.compile(
+    r"track script \S+ not found|ignoring (?:\w+ )?track(?:ed)?.script|disabling .*script"
+    r"|script.user|insecure|unsafe|skipping V?IP|unicast|src address|family"
+    r"|interface .*doesn't exist|config(?:uration)? file|'[{}]'",
+    re.IGNORECASE,
+)
+# A backup takes over after three missed adverts and a fraction of a fourth interval.
+_TAKEOVER_INTERVALS = 4
 _MAX_VALUE_LENGTH = 200
 _MAX_SCRIPT_LENGTH = 64 * 1024
 
@@ -57,7 +77,8 @@ def _find_check_script_defects(text: str, network: Network) -> tuple[list[str], 
 
 def _list_defects(code: str, network: Network) -> Iterator[str]:
     """Yield a phrase for each required probe that the script omits or runs insecurely."""
-    if not re.search(rf"https://{_LOCALHOST_PATTERN}:{network.api_port}/readyz(?![\w/?])", code):
+    url = rf"https://{_LOCALHOST_PATTERN}:{network.api_port}/readyz(?:\?verbose(?!&))?(?![\w/?])"
+    if not re.search(url, code):
         yield f"does not probe https://127.0.0.1:{network.api_port}/readyz"
     options = ("--cacert", "--cert", "--key")
     if missing := [option for option in options if not re.search(rf"{option}[\s=]", code)]:
@@ -85,26 +106,37 @@ def _normalize_script(text: str) -> str:
     code = "\n".join(line for line in joined.splitlines() if not line.lstrip().startswith("#"))
     values: dict[str, str] = {}
     for match in _VARIABLE_ASSIGNMENT.finditer(code):
-        value = _expand_variables(match["value"], values)
-        if len(value) <= _MAX_VALUE_LENGTH:
-            values[match["name"]] = value
+        unresolved = f"${match['name']}"
+        value = unresolved if match["value"] is None else _expand_variables(match["value"], values)
+        values[match["name"]] = value if len(value) <= _MAX_VALUE_LENGTH else unresolved
     return _expand_variables(code, values)
 
 
 def _expand_variables(text: str, values: dict[str, str]) -> str:
-    """Replace the known shell variables in the text, and leave the others unchanged."""
-    return _VARIABLE_REFERENCE.sub(
-        lambda name: values.get(name["bare"] or name["braced"], name[0]), text
-    )
+    """Replace the shell variables that are known or have a default, and leave the others."""
+
+    def expand(reference: re.Match[str]) -> str:
+        name = reference["bare"] or reference["braced"]
+        if reference["default"] is None:
+            return values.get(name, reference[0])
+        return values.get(name) or reference["default"]
+
+    return _VARIABLE_REFERENCE.sub(expand, text)
 
 
-def check_keepalived_config(configuration: KeepalivedClusterConfig, cluster: Cluster) -> Findings:
+def check_keepalived_config(
+    configuration: KeepalivedClusterConfig, cluster: Cluster, *, strict: bool = False
+) -> Findings:
     """Return a finding for each deviation from the keepalived design or broken check script.
 
-    Only servers on which RKE2 is applied are checked.
+    Only servers on which RKE2 is applied are checked. With `strict`, warnings count as failures.
     """
+    level = Level.FAIL if strict else None
     findings = {
-        config.node: _check_node_config(config, cluster) for config in configuration.settings
+        config.node: [
+            Finding(finding, level=level) for finding in _check_node_config(config, cluster)
+        ]
+        for config in configuration.settings
     }
     unknown = [
         reason
@@ -115,15 +147,25 @@ def check_keepalived_config(configuration: KeepalivedClusterConfig, cluster: Clu
     return configuration.applied.combine_node_findings(findings, unknown, hint)
 
 
+def list_keepalived_warnings(configuration: KeepalivedClusterConfig, cluster: Cluster) -> list[str]:
+    """Return a warning for each setting that the design lacks, but that does not break it."""
+    return [
+        Finding(finding, where=config.node)
+        for config in configuration.settings
+        for finding in _check_node_config(config, cluster)
+        if get_level(finding) is Level.WARN
+    ]
+
+
 def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> Iterator[str]:
     """Yield each way in which one node's keepalived setup deviates from the design."""
     config, vip = node_config.config, cluster.network.vip
     if config is None:
         yield Finding("there is no keepalived.conf", may_be_effect=True)
     elif not isinstance(node_config.config_errors, Unknown):
-        yield from (
-            f"`keepalived -t` reports {excerpt(error)}" for error in node_config.config_errors
-        )
+        for error in node_config.config_errors:
+            level = Level.FAIL if _HARMFUL_CONFIG_ERROR.search(error) else Level.WARN
+            yield Finding(f"`keepalived -t` reports {excerpt(error)}", level=level)
     if not isinstance(config, KeepalivedConfig):
         return
     vip_instances = [
@@ -151,19 +193,37 @@ def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -
     design = require_setting(cluster.keepalived, "keepalived")
     vip = f"{cluster.network.vip}/{cluster.network.vip_prefix}"
     others = {str(peer.address) for peer in cluster.api_servers if peer != node}
+    addresses = [str(address) for address in instance.addresses]
     yield from _check_values_match(
         ("virtual_router_id", instance.vrid, design.vrid),
         ("interface", instance.interface, design.interface),
         ("priority", instance.priority, node.vip_priority),
         ("advert_int", instance.advert_int, design.advert_int),
-        ("unicast_src_ip", instance.source, str(node.address)),
-        ("virtual_ipaddress", ", ".join(map(str, instance.addresses)), vip),
+        # Without this setting, keepalived uses the interface's primary address.
+        ("unicast_src_ip", instance.source or str(node.address), str(node.address)),
         ("unicast_peer", ", ".join(sorted(instance.peers)), ", ".join(sorted(others))),
     )
+    if addresses != [vip]:
+        yield Finding(
+            f"virtual_ipaddress is {_format_value(', '.join(addresses))}",
+            expected=f"expected {vip}",
+            level=Level.WARN if vip in addresses else Level.FAIL,
+        )
+    # The runbook expects only the server with the highest priority to reclaim the VIP.
+    priorities = [server.vip_priority or 0 for server in cluster.api_servers]
+    must_reclaim = (node.vip_priority or 0) == max(priorities)
     if instance.preempt_delay:
-        yield f"preempt_delay is {instance.preempt_delay:g}: the VIP returns that much later"
+        delay = instance.preempt_delay + _TAKEOVER_INTERVALS * instance.advert_int
+        is_too_late = must_reclaim and delay > cluster.limits.vip_failover
+        yield Finding(
+            f"preempt_delay is {instance.preempt_delay:g}: the VIP returns that much later",
+            level=Level.FAIL if is_too_late else Level.WARN,
+        )
     if instance.nopreempt:
-        yield "nopreempt is set, so the VIP would not come back to the higher priority"
+        yield Finding(
+            "nopreempt is set, so the VIP would not come back to the higher priority",
+            level=Level.FAIL if must_reclaim else Level.WARN,
+        )
 
 
 def _check_tracked_script(
@@ -172,12 +232,12 @@ def _check_tracked_script(
     """Yield findings unless the instance tracks the check script with the designed settings."""
     design = require_setting(cluster.keepalived, "keepalived")
     scripts = {script.name: script for script in config.scripts if script.path == design.script}
-    tracked = [(scripts[name], weight) for name, weight in instance.tracked if name in scripts]
+    tracked = {(scripts[name], weight) for name, weight in instance.tracked if name in scripts}
     if len(tracked) != 1:
         observed = f"keepalived tracks {len(tracked)} scripts that check the API"
         yield Finding(observed, expected="expected 1", details=[design.script])
         return
-    script, override = tracked[0]
+    script, override = tracked.pop()
     yield from _check_values_match(
         ("check interval", script.interval, design.script_interval),
         ("fall", script.fall, design.fall),
@@ -195,7 +255,9 @@ def _check_installed_script(
     path, run = get_check_script_path(cluster), script.run
     if script.file is None:
         yield f"{path} does not exist"
-    elif not isinstance(script.file, Unknown) and not is_safe_to_run_as_root(script.file):
+    elif not isinstance(script.file, Unknown) and not is_safe_to_run_as_root(
+        script.file, script.launcher
+    ):
         details = [f"{path} must be an executable that only root can write"]
         yield Finding(f"the check script is {_format_value(script.file)}", details=details)
     if isinstance(script.text, str):

@@ -59,6 +59,7 @@ class InstalledCheckScript:
     file: files.FileStat | Unknown | None
     text: str | Unknown | None
     run: CommandResult | Unknown | None  # None if it was not safe to run.
+    launcher: str = ""  # What keepalived runs it with, such as `/bin/bash `.
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,11 +137,14 @@ class Keepalived(Observer):
             value_or_unknown(lambda: files.read_file_stat(stat)),
             value_or_unknown(lambda: files.read_file_content(text)),
         )
+        launcher = script.launcher if script else ""
         # Like keepalived, refuse to run a script as root if other users can write to it.
-        safe = script and isinstance(file, files.FileStat) and is_safe_to_run_as_root(file)
+        safe = (
+            script and isinstance(file, files.FileStat) and is_safe_to_run_as_root(file, launcher)
+        )
         runner = self.or_placeholder(lambda: user if safe and isinstance(user, str) else "", "root")
-        run = yield or_unknown(self._run_check_script(node, runner)) if runner else None
-        installed = InstalledCheckScript(user, file, content, run) if script else None
+        run = yield or_unknown(self._run_check_script(node, runner, launcher)) if runner else None
+        installed = InstalledCheckScript(user, file, content, run, launcher) if script else None
         readyz = value_or_unknown(lambda: read_local_readyz(api))
         return KeepalivedNodeConfig(
             node,
@@ -150,11 +154,11 @@ class Keepalived(Observer):
             value_or_unknown(lambda: _read_config_errors(require_executed(tested))),
         )
 
-    def _run_check_script(self, node: str, user: str) -> Query[CommandResult]:
+    def _run_check_script(self, node: str, user: str, launcher: str) -> Query[CommandResult]:
         """Run the check script as keepalived does. A missing command counts as its failure."""
         script = shlex.quote(get_check_script_path(self.cluster))
         as_user = "" if user == "root" else f"-u {shlex.quote(user)} "
-        result = yield self.command_on(node, f"sudo -n {as_user}{script}")
+        result = yield self.command_on(node, f"sudo -n {as_user}{launcher}{script}")
         return (
             result
             if isinstance(result, CommandResult) and result.rc in {126, 127}
@@ -251,12 +255,12 @@ def _read_default_script_user(getent_result: CommandResult) -> str:
     )
 
 
-def is_safe_to_run_as_root(file: files.FileStat) -> bool:
-    """Return whether the file is a regular executable that root owns and only root can write."""
+def is_safe_to_run_as_root(file: files.FileStat, launcher: str = "") -> bool:
+    """Return whether it is a regular file that can be run, and that only root can write."""
     writable_by_others = file.mode & 0o002 or (file.mode & 0o020 and file.group != "root")
     return (
         file.kind == "regular file"
         and file.user == "root"
         and not writable_by_others
-        and bool(file.mode & 0o111)
+        and bool(launcher or file.mode & 0o111)
     )

@@ -1,10 +1,11 @@
 """Parses keepalived.conf, and reads the parts of it that decide who holds the VIP.
 
-The parser handles only what can change the meaning of a statement. Definitions (`$NAME=`, `~SEQ`),
-predefined parameters and line continuation are rejected rather than guessed at; see
-keepalived.conf(5). keepalived replaces only defined names, so any other `$` or `~` is an ordinary
-character. It is needed because `keepalived -t` prints no values, and searching for keys is
-misleading if there is an `include` or an `@host` line.
+The parser handles only what can change the meaning of a statement. It expands plain definitions
+(`$NAME=value`). Nested or conditional definitions, `~SEQ`, predefined parameters and line
+continuation are rejected rather than guessed at; see keepalived.conf(5). keepalived replaces only
+defined names, so any other `$` or `~` is an ordinary character. The parser is needed because
+`keepalived -t` prints no values, and searching for keys is misleading if there is an `include` or
+an `@host` line.
 """
 
 from __future__ import annotations
@@ -31,6 +32,14 @@ _PREDEFINED_PARAMETER = r"_(?:PWD|INSTANCE|RANDOM|ENV|HASH|BANG)"
 _UNSUPPORTED_EXPANSION = re.compile(
     rf"\A\s*(?:@\S+\s+)*(?:\$[A-Za-z_]|~)|\$(?:\{{{_PREDEFINED_PARAMETER}\b|{_PREDEFINED_PARAMETER}(?![^\s,)]))"
 )
+_DEFINITION = re.compile(r"\s*\$(?P<name>[A-Za-z]\w*)=(?P<value>[^$\\#!]{0,200})(?:[#!].*)?")
+_PARAMETER = re.compile(r"\$\{(?P<braced>\w+)\}|\$(?P<bare>\w+)(?!\S)")
+# These programs run the script that follows them, and pass on its exit status.
+_LAUNCHER = re.compile(
+    r"(?:(?:/usr/bin/|/bin/)?(?:env|timeout [0-9.]+s?|(?:ba|da)?sh(?: -[ceu]+)?) +)*"
+)
+# If one of these keywords is repeated, keepalived uses the last value.
+_OVERRIDABLE_KEYWORDS = {"virtual_router_id", "priority", "advert_int", "interval", "fall", "rise"}
 _MAX_INCLUDE_DEPTH = 8
 _MAX_TOTAL_LINES = 20_000
 _MAX_FILE_LENGTH = 1024 * 1024
@@ -72,7 +81,8 @@ def list_include_patterns(text: str) -> tuple[str, ...]:
     return tuple(
         pattern
         for line in text.split("\n")
-        if (pattern := _get_include_pattern(tokenize_line(line)))
+        if not line.lstrip().startswith("$")
+        and (pattern := _get_include_pattern(tokenize_line(line)))
     )
 
 
@@ -88,6 +98,10 @@ def parse_config_statements(
     order.
     """
     count = 0
+    definitions: dict[str, str] = {}
+
+    def expand(parameter: re.Match[str]) -> str:
+        return definitions.get(parameter["braced"] or parameter["bare"], parameter[0])
 
     def read_lines(file_path: str, depth: int) -> Iterator[list[Token]]:
         nonlocal count
@@ -99,8 +113,14 @@ def parse_config_statements(
                 raise ParseError(
                     f"with everything included it has more than {_MAX_TOTAL_LINES} lines"
                 )
-            tokens = tokenize_line(line)
+            if definition := _DEFINITION.fullmatch(line):
+                definitions[definition["name"]] = definition["value"].strip()
+                continue
+            expanded = _PARAMETER.sub(expand, line)
+            tokens = tokenize_line(expanded)
             if pattern := _get_include_pattern(tokens):
+                if expanded != line:
+                    raise ParseError("unsupported syntax: a parameter in an include")
                 for included in include_matches[file_path, pattern]:
                     yield from read_lines(included, depth + 1)
             else:
@@ -116,7 +136,7 @@ def tokenize_line(line: str) -> list[Token]:
     has_comment = matches and matches[-1].lastgroup is None
     if _UNSUPPORTED_EXPANSION.search(line[: matches[-1].start()] if has_comment else line):
         raise ParseError(
-            "unsupported syntax: a definition, a repetition or a predefined parameter "
+            "unsupported syntax: a complex definition, a repetition or a predefined parameter "
             "($NAME=, ~SEQ, $_PWD)"
         )
     for token in matches:
@@ -207,6 +227,7 @@ class CheckScript:
     user: str  # Empty if neither the block nor `global_defs` names one.
     command: str = ""  # The path and its arguments.
     block_user: str = ""  # The user, if the block itself names one.
+    launcher: str = ""  # What precedes the path, such as `/bin/bash `.
 
 
 class TrackedScript(NamedTuple):
@@ -251,7 +272,7 @@ def parse_keepalived_config(statements: tuple[ConfigStatement, ...]) -> Keepaliv
     blocks = [block for block in statements if block.body is not None]
     user = _get_value(_list_block_statements(blocks, "global_defs"), "script_user", str, "")
     instances = tuple(
-        _parse_vrrp_instance(block) for block in blocks if block.key == "vrrp_instance"
+        _parse_vrrp_instance(block, blocks) for block in blocks if block.key == "vrrp_instance"
     )
     scripts = tuple(
         _parse_vrrp_script(block, user) for block in blocks if block.key == "vrrp_script"
@@ -268,9 +289,10 @@ def _parse_vrrp_script(block: ConfigStatement, default_user: str) -> CheckScript
     if (command := _get_value(body, "script", str, None)) is None:
         raise ParseError("a vrrp_script names no script")
     block_user = _get_value(body, "user", str, "")
+    script_command = _LAUNCHER.sub("", command, count=1)
     return CheckScript(
         name=_get_block_name(block),
-        path=command.partition(" ")[0],
+        path=script_command.partition(" ")[0],
         interval=_get_value(body, "interval", _parse_seconds, 1.0),
         fall=_get_value(body, "fall", _parse_integer, 1),
         rise=_get_value(body, "rise", _parse_integer, 1),
@@ -280,12 +302,14 @@ def _parse_vrrp_script(block: ConfigStatement, default_user: str) -> CheckScript
             next(statement for statement in body if statement.key == "script").tokens[1:]
         ),
         block_user=block_user,
+        launcher=command.removesuffix(script_command),
     )
 
 
-def _parse_vrrp_instance(block: ConfigStatement) -> VrrpInstance:
+def _parse_vrrp_instance(block: ConfigStatement, all_blocks: list[ConfigStatement]) -> VrrpInstance:
     """Parse a `vrrp_instance` block of keepalived.conf, applying keepalived's defaults."""
     body = list(block.body or ())
+    group_body = _find_sync_group_body(_get_block_name(block), all_blocks)
     # keepalived clears nopreempt and preempt_delay of an instance that begins as master.
     backup = _get_value(body, "state", str, "") != "MASTER"
     return VrrpInstance(
@@ -307,9 +331,19 @@ def _parse_vrrp_instance(block: ConfigStatement) -> VrrpInstance:
         ),
         tracked=tuple(
             _parse_tracked_script(statement)
-            for statement in _list_block_statements(body, "track_script")
+            for statement in _list_block_statements(body + group_body, "track_script")
         ),
     )
+
+
+def _find_sync_group_body(instance: str, blocks: list[ConfigStatement]) -> list[ConfigStatement]:
+    """Return the statements of the instance's `vrrp_sync_group`, or none if it is in no group."""
+    for block in blocks:
+        if block.key == "vrrp_sync_group":
+            body = list(block.body or ())
+            if any(instance in member.tokens for member in _list_block_statements(body, "group")):
+                return body
+    return []
 
 
 def _parse_tracked_script(statement: ConfigStatement) -> TrackedScript:
@@ -343,11 +377,11 @@ def _get_value(
     """Return the parsed value that follows a keyword, or the default if it is absent."""
     if not (matches := [statement for statement in body if statement.key == key]):
         return default
-    if len(matches) > 1:
+    if len(set(matches)) > 1 and key not in _OVERRIDABLE_KEYWORDS:
         raise ParseError(f"{key} appears twice in one block")
-    if matches[0].body is not None or len(matches[0].tokens) < 2:
+    if matches[-1].body is not None or len(matches[-1].tokens) < 2:
         raise ParseError(f"{key} has no value")
-    return parse(matches[0].tokens[1])
+    return parse(matches[-1].tokens[1])
 
 
 def _parse_integer(text: str) -> int:

@@ -60,6 +60,7 @@ STAGES: Final[dict[Step, tuple[Stage, ...]]] = {
 }
 
 ATTESTATION_TOPICS: Final = {
+    "0.1": "where you saw that ADR-0004 and ADR-0005 are merged",
     "0.3": "where you saw that branch main is protected",
     "0.6": "the snapshot's name, and the ID of each VM on which you saw it",
     "F0.apply": "where the apply's output is kept, and the plan's SHA-256",

@@ -191,6 +191,21 @@ def test_platform_workloads_on_a_control_plane_node_fail(pod, verdict):
         assert CP in outcome.text
 
 
+@pytest.mark.parametrize(
+    ("key", "labels", "verdict"),
+    [
+        ("node-role.kubernetes.io/control-plane", {}, "PASS"),
+        ("node-role.kubernetes.io/control-plane", PLATFORM, "FAIL"),
+        ("node.kubernetes.io/not-ready", {}, "FAIL"),
+    ],
+)
+def test_a_pod_that_tolerates_the_servers_taint_only_warns(key, labels, verdict):
+    spec = {"tolerations": [{"key": key, "operator": "Exists"}]}
+    pod = pod_object("controller", CP, "system-upgrade", labels=labels, spec=spec)
+    outcome = expect(world_with_pods(pod), "C.8", verdict)
+    assert ("remarks" in outcome.facts) is (verdict == "PASS")
+
+
 def test_a_terminating_pod_still_counts():
     pod = pod_object("web", CP, "default")
     pod["metadata"]["deletionTimestamp"] = "2026-11-30T12:00:00Z"

@@ -121,6 +121,9 @@ def test_the_content_of_invalid_yaml_is_not_shown():
 @pytest.mark.parametrize(
     ("reply", "verdict"),
     [
+        (Reply("700 root root directory\n"), "PASS"),
+        (Reply("700 root adm directory\n"), "PASS"),
+        (Reply("700 ubuntu root directory\n"), "FAIL"),
         (Reply("755 root root directory\n"), "FAIL"),
         (Reply("750 root adm directory\n"), "FAIL"),
         (Reply("1750 root root directory\n"), "FAIL"),

@@ -14,6 +14,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.ansible_hosts import (
     RenderedInventory,
     check_ansible_inventory,
+    list_ansible_warnings,
     parse_ansible_hosts,
 )
 from selftests.components.fuzzing import quick
@@ -60,6 +61,11 @@ def findings(text, facts=PRIVATE):
             RenderedInventory("hosts.json", facts, parse_ansible_hosts(text)), CLUSTER
         )
     )
+
+
+def warnings(text):
+    inventory = RenderedInventory("hosts.json", PRIVATE, parse_ansible_hosts(text))
+    return "; ".join(list_ansible_warnings(inventory, CLUSTER))
 
 
 def inconclusive_reason(text):
@@ -150,8 +156,17 @@ def test_templated_variables_are_inconclusive():
     assert "ansible_host of rke-cp01 is a template" in inconclusive_reason(grouped(hosts))
     hosts["rke-cp02"] |= {"ansible_host": "10.72.0.99"}
     assert "rke-cp02 has address" in findings(grouped(hosts))
+
+
+def test_a_template_only_warns_if_the_address_and_the_jump_host_are_known():
     everywhere = {"ansible_ssh_extra_args": "-o LogLevel={{ level }}", "ansible_become": "{{ no }}"}
     inventory = {"all": {"vars": everywhere, "hosts": {**vms(), "localhost": LOCAL}}}
+    assert findings(json.dumps(inventory)) == ""
+    assert "ansible_become, ansible_ssh_extra_args" in warnings(json.dumps(inventory))
+    server = inventory["all"]["hosts"]["rke-cp01"]
+    server["ansible_host"] = "10.72.0.99"
+    assert "rke-cp01 has address" in findings(json.dumps(inventory))
+    del server["ansible_ssh_common_args"]
     message = inconclusive_reason(json.dumps(inventory))
     assert "ansible_ssh_extra_args of rke-cp01" in message
     assert "of localhost" not in message
@@ -252,13 +267,34 @@ def test_localhost_is_local_and_unprivileged(local, message):
     assert (message in output) if message else output == ""
 
 
+def test_a_host_outside_the_rke2_groups_only_warns():
+    text = by_group(vms() | {"vault01": {"ansible_host": "10.72.0.99"}})
+    assert findings(text) == ""
+    assert "`vault01`" in warnings(text)
+    assert warnings(by_group(vms())) == ""
+
+
+def test_a_read_only_file_is_private():
+    assert findings(grouped(vms()), replace(PRIVATE, mode=0o400)) == ""
+
+
+def test_a_problem_beside_a_locked_vault_is_inconclusive():
+    hosts = vms()
+    del hosts["rke-cp01"]["ansible_ssh_common_args"]
+    parsed = parse_ansible_hosts(grouped(hosts))
+    inventory = RenderedInventory("hosts.json", PRIVATE, parsed, has_locked_vault=True)
+    assert "a vault is locked" in list_ansible_warnings(inventory, CLUSTER)[0]
+    with pytest.raises(InconclusiveError, match="a vault is locked"):
+        check_ansible_inventory(inventory, CLUSTER)
+
+
 def test_missing_and_unknown_vms_and_an_open_file_are_named():
     hosts = vms()
     del hosts["rke-cp03"]
-    hosts["stranger"] = {"ansible_host": "10.72.0.99"}
-    output = findings(grouped(hosts), replace(PRIVATE, mode=0o640))
+    hosts["platform09"] = {"ansible_host": "10.72.0.99"}
+    output = findings(by_group(hosts), replace(PRIVATE, mode=0o640))
     assert "rke-cp03 is missing" in output
-    assert "`stranger` is not a VM of this cluster" in output
+    assert "`platform09` is not a VM of this cluster" in output
     assert "0640" in output
 
 

@@ -6,8 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions import checkouts
 from rke2_acceptance.components.preconditions.checkouts import Checkouts
+from selftests.components.gate_runner import raise_not_attested
 from selftests.components.preconditions.git_helpers import (
     Checkout,
     LocalClient,
@@ -16,6 +18,7 @@ from selftests.components.preconditions.git_helpers import (
     make_checkout,
 )
 from selftests.components.world import wetopi
+from tests.phase_0 import test_gates as phase_0
 
 
 def check_checkout(cluster):
@@ -306,3 +309,45 @@ def test_a_saved_plan_does_not_excuse_a_hidden_change(checkout):
     assumed_unchanged(checkout)
 
     assert check_checkout(replace(checkout.cluster(), tofu=wetopi().tofu))[0] == "UNKNOWN"
+
+
+@pytest.mark.parametrize(
+    ("name", "hides_a_change", "verdict"),
+    [
+        ("connectivity-test.log", False, "PASS"),
+        ("connectivity-test.log", True, "UNKNOWN"),
+        ("ansible/group_vars/all.yml", False, "FAIL"),
+    ],
+)
+def test_an_untracked_file_only_warns_unless_ansible_loads_it(
+    checkout, name, hides_a_change, verdict
+):
+    checkout.write(name, "content\n")
+    if hides_a_change:
+        assumed_unchanged(checkout)
+    state = Checkouts(checkout.cluster(), LocalClient()).infrastructure().checkout
+    applied = checkouts.without_untracked_files(state)
+
+    assert get_outcome(lambda: checkouts.check_checkout_clean_and_reviewed(applied))[0] == verdict
+    assert bool(checkouts.list_untracked_file_warnings(state)) is (verdict != "FAIL")
+
+
+def run_docs_gate(cluster, statement):
+    queries = Checkouts(cluster, LocalClient())
+    phase_0.test_the_decisions_are_merged(queries, statement, cluster, {}.__setitem__)
+
+
+@pytest.mark.parametrize("has_path", [True, False])
+def test_without_a_clone_the_decisions_need_an_attestation(tmp_path, has_path):
+    cluster = replace(wetopi(), controller={"docs": tmp_path / "docs"} if has_path else {})
+
+    run_docs_gate(cluster, lambda: "attested")
+    with pytest.raises(InconclusiveError, match="clone the docs"):
+        run_docs_gate(cluster, raise_not_attested)
+
+
+def test_an_attestation_does_not_excuse_a_clone_that_lacks_the_decisions(checkout):
+    cluster = replace(wetopi(), controller={"docs": checkout.path})
+
+    with pytest.raises(AssertionError, match="the docs have no decisions/"):
+        run_docs_gate(cluster, lambda: "attested")

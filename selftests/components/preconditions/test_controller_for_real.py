@@ -49,7 +49,8 @@ def check_hosts_file(directory, client, address="ansible_host", **top):
         ("host_vars/rke-cp01.yml", WRONG_JUMP, "FAIL", "192.0.2.9"),
         ("group_vars/all.yml", WRONG_JUMP, "PASS", ""),
         ("group_vars/all.yml", "ansible_port: 2", "FAIL", "port `2`"),
-        ("group_vars/all.yml", "ansible_port: '{{ port }}'", "UNKNOWN", "is a template"),
+        ("group_vars/all.yml", "ansible_connection: '{{ type }}'", "UNKNOWN", "is a template"),
+        ("group_vars/all.yml", "$ANSIBLE_VAULT;1.1;AES256\n3030\n", "PASS", ""),
         ("host_vars/rke-cp01.yml", f"ansible_ssh_common_args: !unsafe {JUMP}", "PASS", ""),
     ],
 )

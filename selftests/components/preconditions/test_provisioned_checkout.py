@@ -62,7 +62,7 @@ def unknown_commit(name, kind="commit"):
         (REVIEWED, Reply(rc=1), "FAIL", "not on origin/main as last fetched"),
         (REVIEWED, Reply(rc=1), "FAIL", "have the commit merged"),
         (REVIEWED, unknown_commit("refs/remotes/origin/main"), "UNKNOWN", "fetch origin"),
-        (CHANGES, Reply(" M ansible/x.yml\n?? notes\n"), "FAIL", "`M ansible/x.yml`; `?? notes`"),
+        (CHANGES, Reply(" M ansible/x.yml\n?? notes\n"), "FAIL", "`M ansible/x.yml`"),
         (CHANGES, Reply("nothing to commit, working tree clean\n"), "UNKNOWN", ""),
         (CHANGES, Reply("", "fatal: index file corrupt\n", 128), "UNKNOWN", "index file corrupt"),
         (INSIDE, Reply("false\n\n"), "UNKNOWN", "work tree is not the checkout's directory"),
@@ -108,7 +108,7 @@ def test_changes_fail_even_if_skipped_files_cannot_be_listed():
 
 
 def test_a_long_list_of_changes_is_truncated():
-    outcome = provisioned(CHANGES, Reply("".join(f"?? file{n}\n" for n in range(20))))
+    outcome = provisioned(CHANGES, Reply("".join(f" M file{n}\n" for n in range(20))))
     assert "file4" in outcome.text
     assert "file5" not in outcome.text
     assert "and 15 more" in outcome.text

@@ -51,6 +51,14 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
          "PASS", ""),
         (CAT_CHECK, Reply(SCRIPT.replace("curl -sf", "timeout -k 1 4 curl -sf")), "PASS", ""),
         (CAT_CHECK, Reply(VARIABLES), "PASS", ""),
+        (CAT_CHECK, Reply(VARIABLES.replace("=9345", "=9345  # supervisor")), "PASS", ""),
+        (CAT_CHECK, Reply(VARIABLES.replace("=9345", '="${PORT:-9345}"; A=1')), "PASS", ""),
+        (CAT_CHECK, Reply(VARIABLES.replace("6443", "${API_PORT:-6443}")), "PASS", ""),
+        (CAT_CHECK, Reply(VARIABLES.replace("6443", "${PORT:-6443}")), "FAIL", "/readyz"),
+        (CAT_CHECK, Reply(VARIABLES.replace("=9345", "=$(cat a); PORT=${PORT:-9345}")),
+         "UNKNOWN", "TCP 9345"),
+        (CAT_CHECK, Reply(SCRIPT.replace("/readyz", "/readyz?verbose")), "PASS", ""),
+        (CAT_CHECK, Reply(SCRIPT.replace("/readyz", "/readyz?exclude=etcd")), "FAIL", "/readyz"),
         (CAT_CHECK, Reply(VARIABLES.replace("PORT=9345", "PORT=9346")), "FAIL", "TCP 9345"),
         (CAT_CHECK, Reply(VARIABLES.replace("PORT=9345", "PORT=$1")), "UNKNOWN", "TCP 9345"),
         (CAT_CHECK, Reply(VARIABLES.replace("PORT=9345", "PORT=$(x)")), "UNKNOWN", "TCP 9345"),
@@ -79,6 +87,21 @@ def test_a_script_that_others_can_change_is_never_run(mode):
     world.say(CP, STAT_CHECK, Reply(f"{mode} regular file\n"))
     assert run_gate(world, "B.7").verdict == "FAIL"
     assert RUN_CHECK not in world.commands(CP)
+
+
+@pytest.mark.parametrize("launcher", ["/bin/bash", "/usr/bin/env bash", "/usr/bin/timeout 3 sh -e"])
+@pytest.mark.parametrize(("status", "verdict"), [(0, "PASS"), (2, "FAIL")])
+def test_the_script_runs_with_its_configured_shell(launcher, status, verdict):
+    world = with_keepalived_change(CP, CHECK, f"{launcher} {CHECK}")
+    world.say(CP, STAT_CHECK, Reply("644 root root regular file\n"))
+    world.say(CP, f"sudo -n {launcher} {CHECK}", Reply(rc=status))
+    run_gate(world, "B.7").expect(verdict)
+
+
+@pytest.mark.parametrize("program", ["/bin/cat", "/bin/bash -n", "/home/ubuntu/bash"])
+def test_passing_the_script_to_another_program_does_not_count(program):
+    world = with_keepalived_change(CP, CHECK, f"{program} {CHECK}")
+    run_gate(world, "B.7").expect("FAIL", "tracks 0 scripts")
 
 
 def test_only_the_designed_script_is_ever_run():

@@ -22,12 +22,12 @@ NO_FILE = "No such file or directory\n"
         ("10.72.0.20/23", "10.72.0.20/32", "virtual_ipaddress is 10.72.0.20/32"),
         ("10.72.0.20/23", "10.72.0.20", "virtual_ipaddress is 10.72.0.20/32"),
         ("10.72.0.20/23", "10.72.0.200/23", "0 vrrp_instance blocks name the VIP"),
-        ("10.72.0.20/23", "10.72.0.20/23\n10.72.0.30/23", "10.72.0.20/23, 10.72.0.30/23"),
+        ("10.72.0.20/23", "10.72.0.20/24\n10.72.0.30/23", "10.72.0.20/24, 10.72.0.30/23"),
         ("        10.72.0.21\n", "", "unicast_peer is 10.72.0.23"),
         ("10.72.0.21\n", "10.72.0.24\n", "unicast_peer is 10.72.0.23, 10.72.0.24"),
         ("unicast_src_ip 10.72.0.22", "unicast_src_ip 10.72.0.23", "unicast_src_ip is 10.72.0.23"),
-        ("    unicast_src_ip 10.72.0.22\n", "", "unicast_src_ip is not set"),
-        ("state BACKUP", "state BACKUP\nnopreempt", "nopreempt is set"),
+        ("priority 100", "priority 100\npriority 150", "priority is 150"),
+        ("priority 100", "$PRIO=145\npriority $PRIO", "priority is 145"),
         ("interval 2", "interval 5", "interval is 5"),
         ("fall 3", "fall 10", "fall is 10"),
         ("rise 2", "rise 1", "rise is 1"),
@@ -49,6 +49,11 @@ def test_a_configuration_that_differs_fails(old, new, expected_text):
     ("old", "new"),
     [
         ("state BACKUP", "state MASTER"),
+        ("    unicast_src_ip 10.72.0.22\n", ""),
+        ("priority 100", "priority 150\npriority 100"),
+        ("interface eth0", "interface eth0\ninterface eth0"),
+        ("priority 100", "$PRIO=100 # second\npriority $PRIO"),
+        ("interface eth0", "$NIC=eth\ninterface ${NIC}0"),
         ("    rise 2\n", "rise 2 ! comment\nweight 0\n"),
         ("interval 2", "interval 2.0"),
         ("        check_rke2_api\n", "        check_rke2_api weight 0\n"),
@@ -67,7 +72,9 @@ def test_a_configuration_that_means_the_same_passes(old, new):
 @pytest.mark.parametrize(
     ("old", "new"),
     [
-        ("priority 100", "priority 100\npriority 150"),
+        ("interface eth0", "interface eth1\ninterface eth0"),
+        ("priority 100", "$A=100\n$B=$A\npriority $B"),
+        ("priority 100", "priority 100\n$A=include other\n$A"),
         ("priority 100", "priority high"),
         ("priority 100", "priority $PRIO"),
         ("priority 100", 'priority "100'),
@@ -87,6 +94,53 @@ def test_a_configuration_that_means_the_same_passes(old, new):
 def test_a_configuration_that_is_not_understood_is_unknown(old, new):
     outcome = run_gate(with_keepalived_change(CP, old, new), "B.7").expect("UNKNOWN")
     assert outcome.text.startswith(f"{CP}: ")
+
+
+@pytest.mark.parametrize(
+    ("server", "setting", "verdict", "text"),
+    [
+        (CP, "nopreempt", "PASS", "nopreempt is set"),
+        (CP, "preempt_delay 300", "PASS", "preempt_delay is 300"),
+        (CP, "virtual_ipaddress {\n10.72.0.30/23\n}", "PASS", "10.72.0.30/23"),
+        ("rke-cp01", "preempt_delay 5", "PASS", "preempt_delay is 5"),
+        ("rke-cp01", "preempt_delay 7", "FAIL", "preempt_delay is 7"),
+        ("rke-cp01", "nopreempt", "FAIL", "nopreempt is set"),
+    ],
+)
+def test_an_extra_setting_warns_unless_the_vip_would_not_return(server, setting, verdict, text):
+    world = healthy()
+    backup = conf(server).replace("state MASTER", "state BACKUP")
+    world.say(server, CAT_CONF, Reply(backup.replace("state BACKUP", f"state BACKUP\n{setting}")))
+    outcome = run_gate(world, "B.7").expect(verdict)
+    assert text in (outcome.text if verdict == "FAIL" else outcome.facts["remarks"][0])
+
+
+@pytest.mark.parametrize(
+    ("message", "verdict"),
+    [
+        ("(API_VIP): garp_master_delay 'x' invalid - ignoring", "PASS"),
+        ("(VI_1) Ignoring track_interface eth0 since own interface", "PASS"),
+        ("(VI_1) duplicate track_script check_rke2_api - ignoring", "PASS"),
+        ("(VI_1) track script check_rke2_api not found, ignoring...", "FAIL"),
+        ("Disabling track script check_rke2_api since not found/accessible", "FAIL"),
+        ("WARNING - interface eth0 for vrrp_instance VI_1 doesn't exist", "FAIL"),
+        ("Configuration file 'a.conf' is not a regular non-executable file - skipping", "FAIL"),
+    ],
+)
+def test_an_ignored_option_warns_unless_the_design_needs_it(message, verdict):
+    world = healthy()
+    command = "sudo -n keepalived -t -f /etc/keepalived/keepalived.conf"
+    world.say(CP, command, Reply(stderr=f"{message}\n", rc=5))
+    outcome = run_gate(world, "B.7").expect(verdict)
+    assert ("remarks" in outcome.facts) is (verdict == "PASS")
+
+
+@pytest.mark.parametrize(("member", "verdict"), [("VI_1", "PASS"), ("VI_2", "FAIL")])
+def test_the_sync_group_of_the_instance_may_track_the_script(member, verdict):
+    group = f"vrrp_sync_group G {{\ngroup {{ {member} }}\ntrack_script {{ check_rke2_api }}\n}}\n"
+    world = healthy()
+    world.say(CP, CAT_CONF, Reply(conf(CP).replace("        check_rke2_api\n", "") + group))
+    run_gate(world, "B.7").expect(verdict)
 
 
 def test_a_known_difference_fails_though_another_cannot_be_read():
@@ -144,7 +198,7 @@ def test_included_files_are_read_in_order_and_relative_to_their_includer():
     inner = "sudo -n cat /etc/keepalived/conf.d/inner"
     world.say(CP, inner, Reply("# nothing\n"))
     assert run_gate(world, "B.7").verdict == "PASS"
-    world.say(CP, inner, Reply("nopreempt\n"))
+    world.say(CP, inner, Reply("unicast_peer {\n10.72.0.99\n}\n"))
     assert run_gate(world, "B.7").verdict == "FAIL"
 
 

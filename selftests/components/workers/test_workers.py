@@ -162,15 +162,15 @@ OTHER = {"key": "CriticalAddonsOnly", "value": "true", "effect": "NoExecute"}
         ([OTHER, CP_TAINT | {"timeAdded": "2026-11-30T12:00:00Z"}], "PASS"),
         ([OTHER], "FAIL"),
         ([], "FAIL"),
-        ([CP_TAINT | {"effect": "NoExecute"}], "FAIL"),
+        ([CP_TAINT | {"effect": "NoExecute"}], "PASS"),
         ([CP_TAINT | {"effect": "PreferNoSchedule"}], "FAIL"),
-        ([CP_TAINT | {"value": ""}], "FAIL"),
-        ([CP_TAINT | {"value": "True"}], "FAIL"),
+        ([CP_TAINT | {"value": ""}], "PASS"),
+        ([CP_TAINT | {"value": "True"}], "PASS"),
         ([CP_TAINT | {"key": "node-role.kubernetes.io/master"}], "FAIL"),
         ([{"key": "x"}], "UNKNOWN"),
     ],
 )
-def test_the_taint_is_exact_and_on_each_control_plane(taints, verdict):
+def test_each_control_plane_has_the_taint_or_an_equivalent_one(taints, verdict):
     world = build_joined_world()
     world.taint("rke-cp03", *taints)
     outcome = run_gate(world, "D.3")
@@ -196,7 +196,7 @@ def test_a_control_plane_that_is_missing_has_no_taint():
         (Reply("600 root root directory\n"), "FAIL"),
         (Reply("600 ubuntu root regular file\n"), "FAIL"),
         (Reply("640 root root regular file\n"), "FAIL"),
-        (Reply("400 root root regular file\n"), "FAIL"),
+        (Reply("400 root root regular file\n"), "PASS"),
         (Reply("4600 root root regular file\n"), "FAIL"),
         (
             Reply(

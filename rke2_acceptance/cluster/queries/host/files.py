@@ -48,6 +48,11 @@ class FileStat:
         return f"{self.user}:{self.group} {self.mode:04o} ({self.kind})"
 
 
+def is_as_strict_as(mode: int, expected: int) -> bool:
+    """Return whether the owner may read the file, and nobody may do more than `expected` allows."""
+    return bool(mode & 0o400) and not mode & ~expected
+
+
 def parse_stat(text: str) -> FileStat:
     """Parse the output of `stat -c '%a %U %G %F'`."""
     parts = text.removesuffix("\n").split(" ", 3)

@@ -24,7 +24,12 @@ from rke2_acceptance.cluster.queries.kube.model import (
     parse_object,
     parse_unique_list,
 )
-from rke2_acceptance.cluster.queries.kube.pod_model import FINISHED_PHASES, PodObject, StateDetails
+from rke2_acceptance.cluster.queries.kube.pod_model import (
+    FINISHED_PHASES,
+    PodObject,
+    StateDetails,
+    Toleration,
+)
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError
@@ -127,6 +132,7 @@ class Pod:
     controller: OwnerReference | None = None
     empty_dir_volumes: tuple[str, ...] = ()
     images: tuple[str, ...] = ()
+    tolerations: tuple[Toleration, ...] = ()
 
     @property
     def finished(self) -> bool:
@@ -292,6 +298,7 @@ def _convert_pod(pod: PodObject) -> Pod:
             for container in started_containers + status.ephemeral_container_statuses
         ),
         controller=pod.controller,
+        tolerations=spec.tolerations,
         images=(
             *(container.image for container in spec.containers),
             *(container.image for container in status.container_statuses),

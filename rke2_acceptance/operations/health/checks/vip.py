@@ -128,8 +128,11 @@ def _check_design(ctx: HealthContext) -> Iterator[Finding]:
         check = partial(_check_worker, name, addresses)
         yield from ctx.from_gate("H24.vip", name, check)
     configuration = ctx.query(Keepalived).configuration
+    # A roll restarts every server and relies on this check, so it is stricter than gate B.7.
     for finding in ctx.from_gate(
-        "H24.configuration", "VIP", lambda: check_keepalived_config(configuration(), cluster)
+        "H24.configuration",
+        "VIP",
+        lambda: check_keepalived_config(configuration(), cluster, strict=True),
     ):
         # The check script can only be tried while the local API server is ready.
         outages = (*finding.symptom_of, *not_ready, causes.etcd_member_cause(finding.where))

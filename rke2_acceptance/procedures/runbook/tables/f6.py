@@ -21,6 +21,7 @@ GATES: tuple[Gate, ...] = (
         queries=("etcd.membership",),
         blocks_next_phase=False,
         deviation=deviations.ETCDCTL,
+        extra_demands=deviations.HEALTHY_VOTERS,
     ),
     Gate(
         id="P1",
@@ -35,6 +36,10 @@ GATES: tuple[Gate, ...] = (
         verdict_reusable=False,
         deviation=deviations.READYZ,
         one_time=True,
+        extra_demands=(
+            "The servers must accept new connections from each other, because the peers need them "
+            "to rejoin."
+        ),
     ),
     Gate(
         id="P2",
@@ -67,6 +72,10 @@ GATES: tuple[Gate, ...] = (
         blocks_next_phase=False,
         verdict_reusable=False,
         one_time=True,
+        extra_demands=(
+            "The snapshot must be intact and the saved token must decrypt it, because equal "
+            "digests do not show that it can be restored."
+        ),
     ),
     Gate(
         id="P4",
@@ -111,6 +120,10 @@ GATES: tuple[Gate, ...] = (
             "removed only once F6-2R has passed"
         ),
         one_time=True,
+        extra_demands=(
+            "Each server must have the saved token, free space, a database that can be moved, and "
+            "no setting that changes the reset, or the restore could fail halfway."
+        ),
     ),
     Gate(
         id="F6-3.journal",
@@ -135,6 +148,7 @@ GATES: tuple[Gate, ...] = (
         needs_previous_phase=False,
         deviation=deviations.ETCDCTL,
         one_time=True,
+        extra_demands=deviations.HEALTHY_VOTERS,
     ),
     Gate(
         id="F6-2R",

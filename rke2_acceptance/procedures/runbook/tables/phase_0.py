@@ -22,10 +22,11 @@ GATES: tuple[Gate, ...] = (
         id="0.1",
         short_title="ADR-0004 and ADR-0005 are merged",
         phase=Phase.ZERO,
-        title="ADR-0004 and ADR-0005 are merged in the docs checkout",
+        title="ADR-0004 and ADR-0005 are merged in the docs repository",
         section=f"{_SECTION}, item 1",
         stop="the decisions are not merged: there is nothing reviewed to apply",
         queries=("checkouts.docs",),
+        attestable=True,
         blocks_next_phase=False,
         about_cluster=False,
     ),
@@ -42,6 +43,10 @@ GATES: tuple[Gate, ...] = (
         "not applied",
         queries=("checkouts.infrastructure",),
         about_cluster=False,
+        extra_demands=(
+            "HEAD must be on origin/main, or the playbooks would apply code that nobody has "
+            "reviewed."
+        ),
     ),
     Gate(
         id="0.3",
@@ -67,6 +72,9 @@ GATES: tuple[Gate, ...] = (
         "another token locks running servers out",
         queries=("token_file.join_token",),
         about_cluster=False,
+        extra_demands=(
+            "The clone must have its whole history, because any commit could expose the token."
+        ),
     ),
     Gate(
         id="0.5",
@@ -81,6 +89,10 @@ GATES: tuple[Gate, ...] = (
         "without a local, unprivileged localhost",
         queries=("ansible_hosts.rendered_inventory",),
         about_cluster=False,
+        extra_demands=(
+            "No group may have a host's name, and no unknown host may be in an RKE2 group, or a "
+            "play would run on the wrong machines."
+        ),
     ),
     Gate(
         id="0.6",
@@ -96,6 +108,7 @@ GATES: tuple[Gate, ...] = (
         list_items_to_attest=attrgetter("vms_without_access"),
         about_cluster=False,
         requires=frozenset({Part.PROXMOX}),
+        extra_demands="Each snapshot must be complete, or the VM could not be rolled back to it.",
     ),
     Gate(
         id="0.7",

@@ -22,6 +22,9 @@ GATES: tuple[Gate, ...] = (
         queries=("api.readyz_through_vip",),
         deviation=deviations.READYZ,
         examines_nodes=True,
+        extra_demands=(
+            "The API's certificate must be valid for the VIP, because clients verify it."
+        ),
     ),
     Gate(
         id="B.2",
@@ -32,6 +35,10 @@ GATES: tuple[Gate, ...] = (
         queries=("units.keepalived",),
         reads="on {node}: whether keepalived is active, until it is",
         requires=frozenset({Part.KEEPALIVED}),
+        extra_demands=(
+            "keepalived must not restart while it is watched, because a crash-looping unit is "
+            "active most of the time."
+        ),
     ),
     Gate(
         id="B.3",
@@ -42,6 +49,10 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_B,
         queries=("vip.status", "vip.worker_addresses"),
         requires=frozenset({Part.KEEPALIVED}),
+        extra_demands=(
+            "The VIP must stay where it is, and no worker may have it, because either fault "
+            "breaks connections to the API."
+        ),
     ),
     Gate(
         id="B.4",
@@ -65,6 +76,7 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_B,
         queries=("etcd.membership", "rke2.applied_servers"),
         deviation=deviations.ETCDCTL,
+        extra_demands=deviations.HEALTHY_VOTERS,
     ),
     Gate(
         id="B.6",
@@ -85,6 +97,11 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_B,
         queries=("rke2.applied_servers", "keepalived.configuration"),
         requires=frozenset({Part.KEEPALIVED}),
+        extra_demands=(
+            "keepalived must accept the design's settings and send from the node's own address, "
+            "and only root may be able to change the check script, or failover would be broken or "
+            "unsafe."
+        ),
     ),
     Gate(
         id="B.8",

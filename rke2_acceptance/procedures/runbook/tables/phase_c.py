@@ -23,6 +23,10 @@ GATES: tuple[Gate, ...] = (
         deviation=deviations.ETCDCTL,
         requires=frozenset({Part.ETCD}),
         examines_nodes=True,
+        extra_demands=(
+            "The members must be healthy voters of one cluster, have no alarm and accept new "
+            "connections from each other, or stopping one could cost the quorum."
+        ),
     ),
     Gate(
         id="C.2",
@@ -34,6 +38,10 @@ GATES: tuple[Gate, ...] = (
         queries=("api.readyz_through_vip", "server_ports.blocked_for_api"),
         deviation=deviations.READYZ,
         examines_nodes=True,
+        extra_demands=(
+            "The API's certificate must be valid for the VIP, and the servers must accept new "
+            "connections from each other, or clients and restarted servers could not connect."
+        ),
     ),
     Gate(
         id="C.3",
@@ -46,6 +54,10 @@ GATES: tuple[Gate, ...] = (
         reads="on {node}: whether keepalived is active, until it is",
         scope=GateScope.CONTROL_PLANE,
         requires=frozenset({Part.KEEPALIVED}),
+        extra_demands=(
+            "keepalived must not crash-loop, and the VIP must stay on one server, or connections "
+            "to the API would break."
+        ),
     ),
     Gate(
         id="C.4",
@@ -99,5 +111,10 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_C,
         queries=("pods.via_kubectl", "nodes.via_kubectl"),
         requires=frozenset({Part.AGENTS, Part.SERVER_TAINT}),
+        extra_demands=(
+            "A pod in any other namespace than kube-system also counts as a workload, because it "
+            "competes with etcd, unless it is static, belongs to a DaemonSet or tolerates the "
+            "servers' taint."
+        ),
     ),
 )

@@ -29,6 +29,10 @@ GATES: tuple[Gate, ...] = (
         scope=GateScope.WORKER,
         requires=frozenset({Part.AGENTS}),
         examines_nodes=True,
+        extra_demands=(
+            "The agent must not crash-loop, and the node must have its InternalIP, or the API "
+            "could not reach its kubelet."
+        ),
     ),
     Gate(
         id="D.2",
@@ -71,6 +75,10 @@ GATES: tuple[Gate, ...] = (
         scope=GateScope.WORKER,
         requires=frozenset({Part.AGENTS}),
         examines_nodes=True,
+        extra_demands=(
+            "The node must stay Ready and renew its Lease, because a dead node is still listed as "
+            "Ready for a while."
+        ),
     ),
     Gate(
         id="D.6",

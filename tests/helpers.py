@@ -86,7 +86,7 @@ if TYPE_CHECKING:
 Record = Callable[[str, object], None]
 Fact = Callable[[str, str], Any]
 History = Callable[..., Sequence[Mapping[str, Any]]]
-Statement = Callable[[], Attestation]
+Statement = Callable[..., Attestation]
 Blocked = Callable[[str], NoReturn]
 Defer = Callable[[str], NoReturn]
 

@@ -402,6 +402,9 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     if gate.impact:
         yield "impact", f"the command below {gate.impact}"
     yield "run", f"{COMMAND_NAME} run {gate.id}{authorization}{attestation}"
+    if gate.attested_afterwards:
+        yield "attest", "If a run asks for an attestation, give it later. This creates nothing:"
+        yield "", f"{COMMAND_NAME} run {gate.id} --operator=NAME --attest='{gate.id}=TEXT'"
 
 
 def _format_rollbacks(phase: Step, graph: TaskGraph) -> Iterator[str]:

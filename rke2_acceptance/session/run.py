@@ -25,6 +25,7 @@ from rke2_acceptance.records.applylog.record import (
     is_same_cluster,
 )
 from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state.attestation_requests import REQUEST_FACT, get_request
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 from rke2_acceptance.records.report.drill_advice import list_due_undos
 from rke2_acceptance.session.batch import prefetch_phase
@@ -39,7 +40,7 @@ from rke2_acceptance.session.records import Recorder, build_undo_record
 from rke2_acceptance.session.run_state import RunState
 
 if TYPE_CHECKING:
-    from rke2_acceptance.common.findings.attestations import Attestation
+    from rke2_acceptance.common.findings.attestations import Attestation, AttestationRequest
     from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.procedures.gates import Gate
     from rke2_acceptance.procedures.model.gate import Step
@@ -190,8 +191,10 @@ class Run(RunState):
             )
         self.identity = identity
 
-    def require_statement(self) -> Attestation:
+    def require_statement(self, request: AttestationRequest | None = None) -> Attestation:
         """Return the running gate's attestation from this or an earlier run, and record it.
+
+        A gate that is attested afterwards passes the `request` that its measurement has led to.
 
         Raises:
             InconclusiveError: There is no attestation.
@@ -202,7 +205,14 @@ class Run(RunState):
         if earlier and has_other_claim(gate, earlier):
             earlier = None
         statement = self.statements.get(gate.id) or attesting.get_recorded_statement(earlier)
-        if adopted := self.adoption.get(gate.id):
+        if gate.attested_afterwards:
+            log = self.ledger.read()
+            if self.is_attested_instead_of_run(gate):
+                request = get_request(log.current.get_records(self.identity).get(gate.id))
+            if request:
+                self.current.facts[REQUEST_FACT] = request.to_log_fields()
+            statement = attesting.require_answer(gate, request, statement, log)
+        elif adopted := self.adoption.get(gate.id):
             statement, self.current.facts["adopted"] = adopted.statement, adopted.details
         elif gate.id not in self.statements and (details := self.get_fact(gate.id, "adopted")):
             self.current.facts["adopted"] = details
@@ -213,7 +223,9 @@ class Run(RunState):
         return statement
 
     def is_attested_instead_of_run(self, gate: Gate) -> bool:
-        """Return whether the gate is attested as done before this log began, and is not run."""
+        """Return whether the gate is attested as done earlier, and is not run."""
+        if gate.attested_afterwards and gate.id in self.statements:
+            return attesting.uses_earlier_measurement(gate, self.selected_ids)
         if gate.id in self.adoption:
             return gate.adoptable
         if not gate.attestable_retroactively or self.drills.is_in_scope(gate):

@@ -80,6 +80,11 @@ class RunState:
         """Return `lab` if the inventory is for a rehearsal, or else `real`."""
         return "lab" if self.cluster.rehearsal else "real"
 
+    @property
+    def selected_ids(self) -> set[str]:
+        """Return the ids of the selected gates."""
+        return {gate.id for gate, _, _ in self.selected}
+
     @cached_property
     def client(self) -> RemoteClient:
         """Return the client for the bastion connection, which is imported on first use."""

@@ -71,6 +71,7 @@ def start_run(
         attesting.require_drills_attestable(
             texts, scope if option.authorize else (), run.ledger.read()
         )
+        attesting.require_requests_answered(texts, run.selected_ids, run.ledger.read())
         changes: dict[str, str] = {}
         if DECLARATIONS in config.stash:
             changes = _add_declarations(run, config.stash[DECLARATIONS], fields)
@@ -143,6 +144,8 @@ def _record_start(run: Run, report: str | None, fields: dict[str, Any]) -> None:
             gate.id
             for gate in run.graph.gates
             if gate.list_items_to_attest and gate.list_items_to_attest(run.cluster)
+            # The advice must not ask for such an attestation before the gate has run.
+            if not gate.attested_afterwards
         ],
         API_ONLY_FIELD: run.cluster.is_api_only,
     }

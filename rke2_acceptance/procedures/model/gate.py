@@ -109,6 +109,8 @@ class Gate:
         partial_title: What the gate claims on a cluster that lacks one of those parts.
         extra_demands: One sentence that says what the gate demands beyond the runbook and the
             inventory, and which harm that prevents.
+        attested_afterwards: The attestation of this attestable gate quotes something that an
+            earlier run of it has printed. The gates that follow in that run do not wait for it.
     """
 
     id: str
@@ -150,6 +152,7 @@ class Gate:
     optional_parts: frozenset[Part] = frozenset()
     partial_title: str = ""
     extra_demands: str = ""
+    attested_afterwards: bool = False
 
     def restrict_claim(self, cluster: Cluster) -> Gate:
         """Return the gate with a title that claims nothing about parts that the cluster lacks."""

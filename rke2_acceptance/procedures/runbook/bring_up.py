@@ -140,6 +140,7 @@ class _BringUpRules(Rules):
         "F1.nat",
         "F1.f",
         "F2.enc-i",
+        "F2.d",
         "G.3",
     )
     partly_attested_gates = ("E.1", "F2.enc-i", "G.3")

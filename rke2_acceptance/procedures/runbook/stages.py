@@ -36,7 +36,7 @@ STAGES: Final[dict[Step, tuple[Stage, ...]]] = {
         ),
         Stage(
             "get a dedicated Ceph pool and user, merge the driver's clusterID and monitors, and "
-            "set `names.rbd_host` in the inventory; do not create the Ceph Secret yet",
+            "set `names.rbd_host` if you have a login to Ceph; do not create the Ceph Secret yet",
             ("F2.enc-i",),
         ),
         Stage("create the Ceph Secret; do not install the driver yet", ("F2.pre", "F2.enc-ii")),

@@ -94,8 +94,10 @@ def has_interrupted_result(record: GateRecord) -> bool:
 
 def list_observations(found: Mapping[str, JSON]) -> list[object]:
     """Return the logged findings without their advice and without the time spent waiting."""
+    # An acceptance must not end because a later release gives the same finding a code.
+    ignored_keys = {*_ADVICE_KEYS, "code"}
     findings = (
-        {key: value for key, value in dict_or_empty(entry).items() if key not in _ADVICE_KEYS}
+        {key: value for key, value in dict_or_empty(entry).items() if key not in ignored_keys}
         for entry in list_or_empty(found.get("findings"))
     )
     return [*findings, *(found.get(key) or None for key in ("consequence", "unchecked", "hazards"))]

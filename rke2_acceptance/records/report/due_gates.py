@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.record import LineKind, parse_name_set
+from rke2_acceptance.records.applylog.state.attestation_requests import list_requests
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, waits_for_restore
 
 if TYPE_CHECKING:
@@ -86,6 +87,9 @@ def describe_attestations(gate_ids: Iterable[str], log: LogState) -> list[str]:
         if topic := log.rules.attestation_topics.get(gate_id):
             digest = log.current.plan_digests.get(log.rules.attested_plans.get(gate_id, ""), "")
             lines.append(f"in the TEXT of {gate_id}, state {topic} {digest}".rstrip())
+        elif requests := list_requests(log, gate_id):
+            latest, _ = requests[0]
+            lines += latest.instructions
     return lines
 
 

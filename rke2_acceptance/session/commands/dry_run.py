@@ -335,7 +335,7 @@ class _PlanBuilder:
             "wait": self._plan_wait,
             "applied_before": frozenset(),
             "current_verdicts": {},
-            "statement": NotQueried,
+            "statement": lambda *_: NotQueried(),
             "run": NotQueried(),
             "defer": _reject_deferral,
             "recorded_facts": lambda *_gates: [],

@@ -35,6 +35,7 @@ from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sec
 from rke2_acceptance.session.commands.plan_summary import format_summary
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
+from rke2_acceptance.session.order import attesting
 from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
 
 if TYPE_CHECKING:
@@ -62,6 +63,19 @@ def print_plan(config: pytest.Config, items: list[pytest.Item]) -> None:
         reporter.write_line(line)
 
 
+def _list_attested_items(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pytest.Item]:
+    """Return the gates that are adopted, or attested on the basis of an earlier measurement."""
+    gates = {item: gate for item in items if (gate := get_gate(item))}
+    selected_ids = {gate.id for gate in gates.values()}
+    attested_ids = attesting.parse_attest_options(config.option.attest)
+    return [
+        item
+        for item, gate in gates.items()
+        if (config.option.adopt and gate.adoptable)
+        or (gate.id in attested_ids and attesting.uses_earlier_measurement(gate, selected_ids))
+    ]
+
+
 def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     """Yield the lines of the plan, gate by gate."""
     cluster = config.stash[CLUSTER]
@@ -72,8 +86,8 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     left_out_checks: Mapping[str, str] = config.stash.get(LEFT_OUT_CHECKS, {})
     for text in format_left_out(list_left_out(left_out_checks, ())):
         yield f"left out: {text}"
-    if config.option.adopt:
-        attested = [item for item in items if (gate := get_gate(item)) and gate.adoptable]
+    attested = _list_attested_items(config, items)
+    if attested or config.option.adopt:
         items = [item for item in items if item not in attested]
         yield f"attested instead of run: {', '.join(map(get_gate_key, attested))}"
     health = [item for item in items if item.get_closest_marker("health_check")]

@@ -11,12 +11,13 @@ import pytest
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding
-from rke2_acceptance.common.findings.attestations import Attestation
+from rke2_acceptance.common.findings.attestations import Attestation, AttestationRequest
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.common.workstation.installation import COMMAND
-from rke2_acceptance.procedures.gates import Gate, get_gate
+from rke2_acceptance.procedures.gates import Gate, get_gate, is_verdict_reusable
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
+from rke2_acceptance.records.applylog.state.attestation_requests import get_request, list_requests
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
 from rke2_acceptance.records.report import advice
 from rke2_acceptance.session.arguments.parsing import (
@@ -119,6 +120,69 @@ def require_drills_attestable(
                 f"  or run it:  --gate={gate} --authorize=NAME"
                 + (f"\n  The drill {impact}." if impact else ""),
             )
+
+
+def uses_earlier_measurement(gate: Gate, selected_ids: Collection[str]) -> bool:
+    """Return whether the gate is attested afterwards, and this selection cannot measure it."""
+    return gate.attested_afterwards and not all(
+        gate_id in selected_ids or is_verdict_reusable(gate_id) for gate_id in gate.depends_on
+    )
+
+
+def require_requests_answered(
+    texts: Mapping[str, str], selected_ids: Collection[str], log: LogState
+) -> None:
+    """Raise `UsageError` unless each attestation that follows a measurement quotes its subject."""
+    for gate in map(get_gate, texts):
+        if not gate.attested_afterwards:
+            continue
+        record = log.current.records.get(gate.id)
+        requests = [request for request, _ in list_requests(log, gate.id)]
+        if not requests or (
+            uses_earlier_measurement(gate, selected_ids) and not get_request(record)
+        ):
+            state = f"is {record.measured_verdict}" if record else "has no valid result"
+            options = advice.build_rerun_options(log.build_graph(), [gate])
+            command = advice.make_command_formatter(log, for_gates=True)(*options)
+            raise _usage_error(
+                gate.id,
+                f"{state} in this log, and can be attested only after a run that asks for it\n"
+                f"  run it:  {command}",
+            )
+        latest = requests[0]
+        if not _answers_request(gate.id, texts[gate.id], latest.scope, log):
+            reason = f"must quote {latest.subject}"
+            raise _usage_error(gate.id, "\n  ".join([reason, *latest.instructions]))
+
+
+def _answers_request(gate_id: str, text: str, scope: str, log: LogState) -> bool:
+    """Return whether the text quotes the subject of one of the gate's requests with this scope.
+
+    The answer may take days, during which further runs make requests with other subjects.
+    """
+    return any(
+        request.scope == scope and request.is_quoted_in(text)
+        for request, _ in list_requests(log, gate_id)
+    )
+
+
+def require_answer(
+    gate: Gate, request: AttestationRequest | None, given: Attestation | None, log: LogState
+) -> Attestation:
+    """Return the given attestation if it answers the request, or else an earlier one that does.
+
+    Raises:
+        InconclusiveError: There is none, or nothing was measured and so there is no request.
+    """
+    if request is None:
+        raise InconclusiveError(Finding(f"{gate.id} has measured nothing that could be attested"))
+    recorded = (get_recorded_statement(record) for _, record in list_requests(log, gate.id))
+    for statement in (given, *recorded):
+        if statement and _answers_request(gate.id, statement.text, request.scope, log):
+            return statement
+    finding = Finding(request.reason or f"the attestation does not quote {request.subject}")
+    hint = "\n".join(request.instructions)
+    raise InconclusiveError(finding.copy_with(hint=hint, code=FindingCode.SIGN_OFF_REQUIRED))
 
 
 def _find_dates(text: str) -> Iterator[date]:

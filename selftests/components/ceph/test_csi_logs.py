@@ -60,7 +60,6 @@ def log(*lines, container="csi-rbdplugin"):
         ((GOOD, LAST), "FAIL"),
         ((GOOD, ABORTED), "FAIL"),
         ((OTHER,), "UNKNOWN"),
-        ((), "UNKNOWN"),
         ((ABORTED,), "UNKNOWN"),
     ],
 )
@@ -70,6 +69,13 @@ def test_verdict(lines, verdict):
     except InconclusiveError:
         observed = "UNKNOWN"
     assert observed == verdict
+
+
+def test_quiet_logs_only_warn_but_missing_logs_are_inconclusive():
+    (finding,) = check_csi_errors_resolved(log(), VOLUME_NAMES)
+    assert finding.level == "WARN"
+    with pytest.raises(InconclusiveError):
+        check_csi_errors_resolved([], VOLUME_NAMES)
 
 
 @pytest.mark.parametrize("line", NOT_SUCCESSES)

@@ -276,6 +276,14 @@ def test_the_logs_can_be_read_although_the_pool_cannot_be_listed():
     assert lifecycle.deleted_volume in names
 
 
+@pytest.mark.parametrize(
+    ("mapping", "verdict"), [("luks-rbd-0001-0024", "PASS"), ("ubuntu--vg-ubuntu--lv", "FAIL")]
+)
+def test_an_encrypted_image_is_an_rbd_device_but_a_local_disk_is_not(mapping, verdict):
+    api = CephApi(mounts=f"/dev/mapper/{mapping} /mnt/data ext4 rw 0 0\n")
+    assert run_lifecycle(api)[1] == verdict
+
+
 def test_a_volume_that_stays_does_not_count_as_deleted():
     lifecycle = VolumeLifecycle(CephApi(keeps_both=True).trial("F2.volume"))
     lifecycle.provision()

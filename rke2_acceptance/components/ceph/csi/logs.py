@@ -56,13 +56,17 @@ def check_csi_errors_resolved(
     errors about that object are warnings, because the chart's log level hides their retries.
 
     Raises:
-        InconclusiveError: the logs never mention the volume, or contain errors but no success at
-            all.
+        InconclusiveError: The logs contain errors, and either never mention the volume or show
+            no success at all.
     """
     volume_pattern = _compile_name_pattern(volume_names)
     entries = [entry for log in logs for entry in log.entries]
     if not any(volume_pattern.search(entry.line.text) for entry in entries):
         message = "the CSI driver's logs never mention the volume, claim or image"
+        # The driver logs its errors at every log level, so quiet logs show that there were none.
+        if logs and not any(map(_is_error, entries)):
+            warning = f"{message}, and have no error; raise its logLevel to see its calls"
+            return (Finding(warning, level=Level.WARN),)
         raise InconclusiveError(
             Finding(message, hint="raise the driver's logLevel, or read the logs by hand")
         )

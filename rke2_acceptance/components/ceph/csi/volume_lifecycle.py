@@ -38,6 +38,7 @@ from rke2_acceptance.components.ceph.csi.volumes import (
     Volume,
     Volumes,
     are_all_retained,
+    build_attestation_request,
     build_claim_path,
     check_claim_bound,
     check_image_deleted,
@@ -57,6 +58,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
     from rke2_acceptance.cluster.queries.kube.storage import Claim
+    from rke2_acceptance.common.findings.attestations import AttestationRequest
     from rke2_acceptance.drills.sandbox.sandbox import Sandbox
 
 _NODE_PLUGIN_HINT: Final = Diagnose(
@@ -64,7 +66,8 @@ _NODE_PLUGIN_HINT: Final = Diagnose(
 )
 _MOUNT_PATH: Final = "/mnt/data"
 _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
-_RBD_DEVICE: Final = re.compile(r"/dev/(?:rbd|nbd)\d+")
+# The driver opens an encrypted image with LUKS, and the pod then mounts that mapping.
+_RBD_DEVICE: Final = re.compile(r"/dev/(?:(?:rbd|nbd)\d+|mapper/luks-rbd-\S+)")
 _MOUNT_FAILURE_EVENTS: Final = ("FailedMount:", "FailedAttachVolume:", "FailedMapVolume:")
 # These failures can only occur after the kubelet has mounted all volumes of a pod.
 _POST_MOUNT_EVENTS: Final = ("Failed:", "BackOff:", "InspectFailed:", "FailedCreatePodSandBox:")
@@ -270,10 +273,7 @@ class VolumeLifecycle:
             # Someone may check the pool by hand and accept this result. F2.e then needs the logs
             # of the deletion.
             return self._finish_deletion((), [str(error)])
-        self._delete_and_wait("Pod", _build_pod_path(self._require_pod()))
-        self._delete_and_wait(
-            "PersistentVolumeClaim", build_claim_path(sandbox.namespace, self._name)
-        )
+        self._delete_pod_and_claim()
 
         def list_pool() -> PoolContents:
             contents = rbd.pool_contents.refresh(pool)
@@ -294,6 +294,29 @@ class VolumeLifecycle:
             ),
         )
         return self._finish_deletion(check_image_deleted(final_contents, provisioned.volume), [])
+
+    @property
+    def has_rbd_host(self) -> bool:
+        """Return whether the inventory names a host on which the pool is to be listed."""
+        return bool(self._sandbox.cluster.names.get("rbd_host"))
+
+    def delete_claim_without_rbd(self) -> AttestationRequest:
+        """Delete the pod and the claim, and return what a person must attest about the image.
+
+        Raises:
+            InconclusiveError: The claim or its volume is not confirmed to be gone.
+        """
+        volume = self._require_volume().volume
+        self._delete_pod_and_claim()
+        self._finish_deletion((), [])
+        return build_attestation_request(volume, self._sandbox.cluster)
+
+    def _delete_pod_and_claim(self) -> None:
+        """Delete the pod and then its claim, and wait until both are gone."""
+        self._delete_and_wait("Pod", _build_pod_path(self._require_pod()))
+        self._delete_and_wait(
+            "PersistentVolumeClaim", build_claim_path(self._sandbox.namespace, self._name)
+        )
 
     def _finish_deletion(self, findings: Findings, inconclusive: Sequence[str]) -> Findings:
         """Delete what remains, and return F2.d's findings together with any failure to do so."""

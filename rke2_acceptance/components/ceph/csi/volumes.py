@@ -28,6 +28,7 @@ from rke2_acceptance.cluster.queries.kube.storage import Claim, PersistentVolume
 from rke2_acceptance.cluster.queries.query import NotQueried, Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import excerpt, parse_stdout, require_success
+from rke2_acceptance.common.findings.attestations import AttestationRequest
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
     find_ceph_client,
@@ -64,6 +65,8 @@ class Volume(NamedTuple):
     # True if the volume existed before its claim and Kubernetes bound the two. A driver that
     # provisions a volume for a claim sets the claim reference from the start.
     preexisting: bool
+    cluster_id: str = ""
+    rados_namespace: str = ""
 
     @property
     def is_retained(self) -> bool:
@@ -140,6 +143,8 @@ def _to_volume(item: PersistentVolume) -> Volume:
         pool=spec.csi.volume_attributes.get("pool", ""),
         reclaim_policy=spec.reclaim_policy,
         preexisting="pv.kubernetes.io/bound-by-controller" in item.metadata.annotations,
+        cluster_id=spec.csi.volume_attributes.get("clusterID", ""),
+        rados_namespace=spec.csi.volume_attributes.get("radosNamespace", ""),
     )
 
 
@@ -266,8 +271,32 @@ class Rbd(Observer):
         return PoolContents(pool, images, parse_stdout(require_success(trash), parse_rbd_trash))
 
 
+def build_attestation_request(volume: Volume, cluster: Cluster) -> AttestationRequest:
+    """Return the request to attest that the image of a deleted volume is gone."""
+    pool = volume.pool or require_ceph(cluster).pool
+    location = f"{pool}/{volume.rados_namespace}" if volume.rados_namespace else f"{pool}"
+    # Without a clusterID, nothing shows that a later volume is in the same Ceph.
+    ceph = f"clusterID {volume.cluster_id}" if volume.cluster_id else f"volume {volume.name}"
+    argument = files.quote_path(location)
+    return AttestationRequest(
+        subject=volume.image,
+        scope=f"pool {location} of {ceph}",
+        instructions=(
+            "the claim and its volume are gone; ask Ceph's owner to list the pool and its trash:",
+            f"rbd ls {argument} && rbd trash ls --all {argument}",
+            f"in the TEXT of F2.d, state who saw that neither list has {volume.image}",
+        ),
+        reason=_describe_no_rbd_host(cluster, require_ceph(cluster).pool),
+    )
+
+
 def _raise_no_rbd_host(cluster: Cluster, pool: str) -> NoReturn:
-    """Raise `InconclusiveError` with the steps to set up the missing or invalid `rbd_host`."""
+    """Raise `InconclusiveError` because `rbd_host` is missing or invalid."""
+    raise InconclusiveError(_describe_no_rbd_host(cluster, pool))
+
+
+def _describe_no_rbd_host(cluster: Cluster, pool: str) -> Finding:
+    """Return the finding for a missing or invalid `rbd_host`, with the steps to set it up."""
     host, names = cluster.names.get("rbd_host"), ", ".join(get_sudo_prefixes(cluster))
     monitors = ", ".join(map(str, require_ceph(cluster).monitors))
     reason = f"has `rbd_host: {host}`, which is not one of {names}" if host else "has no `rbd_host`"
@@ -281,9 +310,7 @@ def _raise_no_rbd_host(cluster: Cluster, pool: str) -> NoReturn:
         f"or by hand, on a Ceph host: rbd ls {pool}; rbd trash ls --all {pool}",
     )
     details, hint = [f"{cluster.source}: `names:` {reason}"], "\n".join(steps)
-    raise InconclusiveError(
-        Finding(f"no host is set up to list pool {pool}", details=details, hint=Fix(hint))
-    )
+    return Finding(f"no host is set up to list pool {pool}", details=details, hint=Fix(hint))
 
 
 def parse_rbd_images(text: str) -> frozenset[str]:

@@ -102,6 +102,7 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_PVC_PENDING,
         creates=True,
         depends_on=(*_ENCRYPTION_GATES, "F2.pods", "F2.class"),
+        extra_demands="The volume must be new, because an existing one does not test the driver.",
         verdict_reusable=False,
         deviation=_SANDBOX_DEVIATION,
     ),
@@ -113,6 +114,7 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_ACCEPTANCE,
         creates=True,
         depends_on=(*_ENCRYPTION_GATES, "F2.bound"),
+        extra_demands="The mount must be an RBD device, because the data is otherwise not in Ceph.",
         verdict_reusable=False,
         deviation=f"{_SANDBOX_DEVIATION}; the written data is read back from a mounted RBD device",
     ),
@@ -140,10 +142,19 @@ GATES: tuple[Gate, ...] = (
         creates=True,
         depends_on=(*_ENCRYPTION_GATES, "F2.c"),
         verdict_reusable=False,
+        attestable=True,
+        attested_afterwards=True,
+        list_items_to_attest=lambda cluster: () if cluster.names.get("rbd_host") else ("image",),
+        extra_demands=(
+            "The PersistentVolume must be gone and the image must leave the trash, because "
+            "deleted volumes would otherwise fill the pool."
+        ),
         deviation=(
             f"{_SANDBOX_DEVIATION}; the image's name is noted before the deletion, because the "
             "pool may hold images of other PVCs; the trash is listed with --all, because an "
-            "interrupted removal is not shown otherwise"
+            "interrupted removal is not shown otherwise; without `names.rbd_host`, the gate prints "
+            "the image's name and a command for Ceph's owner, and a person then attests that the "
+            "image is gone, which stands for as long as the clusterID and the pool are the same"
         ),
     ),
     Gate(
@@ -154,7 +165,8 @@ GATES: tuple[Gate, ...] = (
         section=f"{_F2_SECTION}, PVC acceptance (e)",
         stop=_STOP_ACCEPTANCE,
         creates=True,
-        depends_on=(*_ENCRYPTION_GATES, "F2.d"),
+        # F2.d can be attested in a run that has no volume, so F2.c must be named too.
+        depends_on=(*_ENCRYPTION_GATES, "F2.c", "F2.d"),
         deviation=(
             "the logs of all containers of all pods are read, including those from before a "
             "restart, because `kubectl logs deploy/…` shows only one pod's first container, and "

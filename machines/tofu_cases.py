@@ -134,7 +134,7 @@ CASES: Final = (
     ),
     PlanCase(
         "drift-of-a-nic",
-        "FAIL",
+        "PASS",
         "`network_device` drifted",
         changes.simulate_drift(changes.GATEWAY_VM_FILE, "BC:24:11:00:5F:01", "BC:24:11:00:FF:01"),
     ),

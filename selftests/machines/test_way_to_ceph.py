@@ -89,19 +89,11 @@ def test_the_monitor_is_checked_by_its_banners(banners, problem_count, monkeypat
 
 def test_the_suite_parses_the_routing_variables():
     before, after = (
-        parse_routing_variables(
-            _grep_ceph_variables(ceph_routing.render_group_vars(routing_enabled=on))
-        )
+        parse_routing_variables(ceph_routing.render_group_vars(routing_enabled=on))
         for on in (False, True)
     )
     assert (before.enabled, before.address) == (False, None)
     assert (after.enabled, after.address) == (True, topology.CEPH_GATEWAY.ip)
-
-
-def _grep_ceph_variables(text):
-    """Return the lines that the suite's `git grep` would print for this file."""
-    lines = text.splitlines(keepends=True)
-    return "".join(line for line in lines if line.startswith("natgw_ceph_"))
 
 
 def test_the_attestation_names_the_gateway_address():

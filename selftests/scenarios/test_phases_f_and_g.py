@@ -31,13 +31,18 @@ EXPECTED_SUMMARIES = {
     ("leg-without-link", "F1.a"): "eth2 is up but has no carrier, so no ARP reply can arrive",
     ("leg-without-link", "F1.gw"): "is on a link that is down",
     ("nodes-that-cannot-tell", "F1.a"): "`sudo -n busybox arping -D -c 3 -w 3 -I eth2",
-    ("nodes-that-cannot-tell", "F1.trace"): "no usable traceroute or tracepath",
     ("no-way-at-all", "F1.ping"): "no route to 192.168.96.10: `ping: connect: Invalid argument`",
     ("no-way-at-all", "F1.trace"): "to 192.168.96.10: `RTNETLINK answers: Invalid argument`",
     ("no-way-at-all", "F1.3300"): "rke-cp03 to 192.168.96.10 port 3300: no route (using nc)",
     ("no-way-at-all", "F1.6789"): "rke-cp03 to 192.168.96.10 port 6789: no route (using /dev/tcp)",
     ("other-ways", "F1.e"): "too long for the path, whose MTU is 1400 bytes",
-    ("strangers-filtered", "F1.d"): "every ping got a reply, so the drops are of other traffic",
+}
+EXPECTED_WARNINGS = {
+    "nodes-that-cannot-tell": "only the route was checked on rke-platform02",
+    "plan-drifted": "`network_device` drifted",
+    "plan-other-resource": "the gateway was found by its VM ID",
+    "routing-from-the-workstation": "the one on wetopi-ops01 is behind",
+    "strangers-filtered": "every ping got a reply, so the drops are of other traffic",
 }
 EXPECTED_CAUSES = {
     "bound-and-not-mountable": "the node gets no answer from Ceph's monitors or OSDs",
@@ -89,6 +94,13 @@ def test_ceph_network(path, passed, tmp_path):
     )
     for gate in gates:
         assert EXPECTED_SUMMARIES.get((path.stem, gate), "") in run.verdicts[gate][1]
+    console = " ".join(run.console.split())
+    assert EXPECTED_WARNINGS.get(path.stem, "") in console, run.console
+    assert console.count("is behind") <= 1, run.console
+    if path.stem == "healthy":
+        assert "Ask Ceph's owner for all monitors" in console, run.console
+    if path.stem in {"healthy", "plan-destroys"}:
+        assert "F0.apply needs the SHA-256" not in run.console
     if path.stem == "plan-cloud-init-too":
         assert run.console.count("may reboot the gateway") == 2, run.console
         assert re.search(r"F0.plan has read:\s+[0-9a-f]{64}", run.console), run.console

@@ -6,6 +6,8 @@ import time
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
+from rke2_acceptance.cluster.queries.context import WARNINGS
+from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings, require_only_warnings
 from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.common.messages.text import format_count
@@ -55,6 +57,7 @@ from rke2_acceptance.records.applylog.state.acceptances import find_applied_plan
 from ..helpers import Blocked, Fact, History, Record, Statement, join_words
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from ipaddress import IPv4Address
 
     from rke2_acceptance.api import Cluster, Findings
@@ -78,23 +81,34 @@ def test_the_plan_adds_one_nic(
     except MissingPlanError:
         # A plan cannot be made again once it is applied. The gate stays UNKNOWN, but a person may
         # accept that for the plan that was applied.
-        if applied := find_applied_plan(run.ledger.read(), "F0.plan", "F0.apply", run.identity):
+        if applied := _find_applied_plan(run):
             record("plan", applied)
         raise
+    applied = _find_applied_plan(run)
     summary = summarize_tofu_plan(plan, cluster)
     record("plan", summary)
-    record_warnings(record, list_plan_warnings(summary))
-    run.add_note(f"F0.apply needs the SHA-256 of the plan that F0.plan has read: {plan.sha256}")
-    findings = check_plan_adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
-    require_no_findings(
-        findings or check_checkout_on_clean_main(checkouts.tofu_plan_checkout(), cluster)
+    warnings = [Finding(text, level=Level.WARN) for text in list_plan_warnings(summary)]
+    record_warnings(record, warnings)
+    attestation = run.statements.get("F0.apply")
+    is_attested = (applied and applied.get("sha256") == plan.sha256) or (
+        attestation and plan.sha256 in attestation.text.lower()
     )
+    if summary["destroys_nothing"] and not is_attested:
+        run.add_note(f"F0.apply needs the SHA-256 of the plan that F0.plan has read: {plan.sha256}")
+    findings = check_plan_adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
+    require_only_warnings(record, (*findings, *warnings))
+    require_no_findings(check_checkout_on_clean_main(checkouts.tofu_plan_checkout(), cluster))
     record(
         "observed",
         f"The plan with the SHA-256 {plan.sha256} changes "
         f"{format_count(len(summary['changes']), 'resource')}. It adds one NIC to the gateway, "
         "and destroys nothing.",
     )
+
+
+def _find_applied_plan(run: Run) -> Mapping[str, object] | None:
+    """Return the facts of the last plan that was checked, and then attested as applied."""
+    return find_applied_plan(run.ledger.read(), "F0.plan", "F0.apply", run.identity)
 
 
 @gate("F0.apply")
@@ -139,13 +153,25 @@ def test_the_address_is_allocated(
 
 
 def _record_routing_order(
-    ceph_routing: CephRouting, recorded_facts: History, record: Record
+    ceph_routing: CephRouting, recorded_facts: History, record: Record, warnings: Findings = ()
 ) -> None:
-    """Record whether this gate ran before or after Ceph routing was enabled."""
-    for name, value in summarize_gate_order(
-        value_or_unknown(ceph_routing.config), recorded_facts(), int(time.time())
-    ).items():
+    """Record whether this gate ran before or after Ceph routing was enabled, and its warnings."""
+    routing = value_or_unknown(ceph_routing.config)
+    facts = summarize_gate_order(routing, recorded_facts(), int(time.time()))
+    for name, value in facts.items():
         record(name, value)
+    record_warnings(record, [*warnings, *facts.get(WARNINGS, ())])
+
+
+def _require_routing(ceph_routing: CephRouting, run: Run, blocked: Blocked) -> Findings:
+    """Block the gate unless Ceph routing is enabled. Record and return the checkouts' warnings."""
+    routing = ceph_routing.config()
+    require_routing_enabled(routing, blocked, run.record_fact)
+    # Eight gates read the same checkouts, so only the first one of a run warns about them.
+    is_first = not any("flip" in item.facts for item in run.records)
+    warnings = routing.warnings if is_first else ()
+    record_warnings(run.record_fact, warnings)
+    return warnings
 
 
 def _check_address_unclaimed(
@@ -162,11 +188,18 @@ def test_the_return_route_has_an_owner(
     ceph_routing: CephRouting,
     recorded_facts: History,
     record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1 (b): who installs the return route on the Ceph hosts; record the mechanism.
 
     STOP: not verified and recorded before the vars are flipped.
     """
+    monitors = require_ceph(ceph_routing.cluster).monitors
+    if len(monitors) == 1 and not recorded_facts("F1.3300"):
+        run.add_note(
+            f"`ceph.monitors` lists only {monitors[0]}. Ask Ceph's owner for all monitors and add "
+            "them now, because F2.pre accepts only monitors that F1 has tested."
+        )
     statement()
     _record_routing_order(ceph_routing, recorded_facts, record)
 
@@ -181,17 +214,16 @@ def test_addresses_are_changed_towards_the_wan_only(
     recorded_facts: History,
     record: Record,
 ) -> None:
-    """Runbook F1 (c): the gateway's NAT rules, in every table, apply to the WAN interface only.
+    """Runbook F1 (c): the gateway still scopes the nodes' NAT to the WAN interface.
 
     STOP: not verified and recorded before the vars are flipped.
     """
-    require_no_findings(
-        check_nat_limited_to_wan(rulesets.on_gateway(), routes.on_gateway(), cluster)
-    )
-    _record_routing_order(ceph_routing, recorded_facts, record)
+    findings = check_nat_limited_to_wan(rulesets.on_gateway(), routes.on_gateway(), cluster)
+    require_no_findings(findings)
+    _record_routing_order(ceph_routing, recorded_facts, record, findings)
     record(
         "observed",
-        "The gateway's nftables ruleset has no NAT rule that applies beyond its WAN interface.",
+        "The gateway's nftables ruleset has NAT for the WAN, and none for the traffic to Ceph.",
     )
 
 
@@ -208,8 +240,9 @@ def test_no_network_overlaps_cephs(
     STOP: not verified and recorded before the vars are flipped.
     """
     routing_state = (routes.on_nodes(), routes.on_gateway(), routes.interfaces())
-    require_no_findings(check_no_ceph_network_overlap(*routing_state, cluster))
-    _record_routing_order(ceph_routing, recorded_facts, record)
+    findings = check_no_ceph_network_overlap(*routing_state, cluster)
+    require_no_findings(findings)
+    _record_routing_order(ceph_routing, recorded_facts, record, findings)
     record(
         "observed",
         f"No network overlaps {cluster.network.ceph}, and the routes {_describe_paths(cluster)} "
@@ -226,16 +259,19 @@ def test_the_gateway_forwards_both_ways(
     cluster: Cluster,
     blocked: Blocked,
     record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1 (c): the forward chain shows the two ceph_net accept rules.
 
     STOP: firewall path not open in both directions.
     """
-    require_routing_enabled(ceph_routing.config(), blocked, record)
+    warnings = _require_routing(ceph_routing, run, blocked)
     ruleset = rulesets.on_gateway()
     interfaces = routes.interfaces()
-    require_no_findings(check_ceph_traffic_forwarded(ruleset, interfaces, cluster))
-    require_only_warnings(record, check_osd_ports_forwarded(ruleset, interfaces, cluster))
+    findings = check_ceph_traffic_forwarded(ruleset, interfaces, cluster)
+    require_no_findings(findings)
+    osd_findings = check_osd_ports_forwarded(ruleset, interfaces, cluster)
+    require_only_warnings(record, (*warnings, *findings, *osd_findings))
     record(
         "observed",
         f"The gateway's forward chains accept traffic from the nodes to {cluster.network.ceph}, "
@@ -245,21 +281,23 @@ def test_the_gateway_forwards_both_ways(
 
 @gate("F1.d")
 def test_the_reverse_path_filter_drops_nothing(
+    *,
     ceph_routing: CephRouting,
     kernels: ReversePathFilter,
     cluster: Cluster,
     blocked: Blocked,
     record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1 (d): rp_filter; asymmetric drops = missing gate b.
 
     STOP: asymmetric drops.
     """
-    require_routing_enabled(ceph_routing.config(), blocked, record)
+    warnings = _require_routing(ceph_routing, run, blocked)
     filters = kernels.settings()
     drops = kernels.drops()
     record("rp_filter", summarize_rp_filter(filters, drops, cluster))
-    require_no_findings(check_no_rp_filter_drops(drops, filters, cluster))
+    require_only_warnings(record, (*warnings, *check_no_rp_filter_drops(drops, filters, cluster)))
     record(
         "observed",
         f"The gateway's counter of reverse-path drops was {drops.before} before the pings and "
@@ -269,13 +307,19 @@ def test_the_reverse_path_filter_drops_nothing(
 
 @gate("F1.e")
 def test_the_mtu_is_1500(
-    ceph_routing: CephRouting, ping: Pings, cluster: Cluster, blocked: Blocked, record: Record
+    *,
+    ceph_routing: CephRouting,
+    ping: Pings,
+    cluster: Cluster,
+    blocked: Blocked,
+    record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1 (e): `ping -c 3 -M do -s 1472` passes, `-s 1473` fails.
 
     STOP: MTU probe failing.
     """
-    require_routing_enabled(ceph_routing.config(), blocked, record)
+    _require_routing(ceph_routing, run, blocked)
     require_no_findings(check_path_mtu(ping.mtu_probes(), cluster))
     record(
         "observed",
@@ -286,14 +330,20 @@ def test_the_mtu_is_1500(
 
 @gate("F1.gw")
 def test_the_gateway_is_connected(
-    ceph_routing: CephRouting, routes: Routes, cluster: Cluster, blocked: Blocked, record: Record
+    *,
+    ceph_routing: CephRouting,
+    routes: Routes,
+    cluster: Cluster,
+    blocked: Blocked,
+    record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1: 192.168.96.0/20 dev eth2 src <natgw_ceph_address>; routes in both directions.
 
     STOP: missing connected route, wrong next-hop.
     """
     routing_config = ceph_routing.config()
-    require_routing_enabled(routing_config, blocked, record)
+    _require_routing(ceph_routing, run, blocked)
     require_no_findings(
         check_gateway_routes(routes.on_gateway(), routes.interfaces(), routing_config, cluster)
     )
@@ -306,13 +356,19 @@ def test_the_gateway_is_connected(
 
 @gate("F1.ping")
 def test_every_node_pings_every_monitor(
-    ceph_routing: CephRouting, ping: Pings, cluster: Cluster, blocked: Blocked, record: Record
+    *,
+    ceph_routing: CephRouting,
+    ping: Pings,
+    cluster: Cluster,
+    blocked: Blocked,
+    record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1: `ping -c 3 192.168.96.10` → 0% loss.
 
     STOP: ping loss.
     """
-    require_routing_enabled(ceph_routing.config(), blocked, record)
+    _require_routing(ceph_routing, run, blocked)
     findings = check_monitors_reply_to_ping(ping.to_monitors(), cluster)
     require_no_findings(explain_lost_pings(findings, ping))
     record("observed", f"Every ping {_describe_paths(cluster)} was answered.")
@@ -327,33 +383,39 @@ def test_only_the_gateway_is_between(
     cluster: Cluster,
     blocked: Blocked,
     record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1: `traceroute -n 192.168.96.10` → one hop (gateway), then the mon host.
 
     STOP: wrong next-hop.
     """
-    require_routing_enabled(ceph_routing.config(), blocked, record)
+    warnings = _require_routing(ceph_routing, run, blocked)
     node_routes = routes.on_nodes()
     interfaces = routes.interfaces()
-    require_no_findings(
-        check_traces_use_gateway(hops.to_monitors(), node_routes, interfaces, cluster)
+    traces = hops.to_monitors()
+    findings = check_traces_use_gateway(traces, node_routes, interfaces, cluster)
+    require_only_warnings(record, (*warnings, *findings))
+    traced_nodes = {trace.node for trace in traces if trace.has_tool}
+    record(
+        "observed", f"The gateway was the only hop {_describe_paths(cluster, len(traced_nodes))}."
     )
-    record("observed", f"The gateway was the only hop {_describe_paths(cluster)}.")
 
 
 @gate("F1.3300")
 def test_msgr2_is_open(
+    *,
     ceph_routing: CephRouting,
     tcp_probe: TcpProbes,
     cluster: Cluster,
     blocked: Blocked,
     record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1: `nc -vz -w 3 192.168.96.10 3300` → msgr2 open.
 
     STOP: TCP 3300 closed.
     """
-    require_routing_enabled(ceph_routing.config(), blocked, record)
+    _require_routing(ceph_routing, run, blocked)
     record("monitors", [str(monitor) for monitor in require_ceph(cluster).monitors])
     require_no_findings(check_monitor_ports_open(tcp_probe.msgr2(), cluster))
     record("observed", f"Port 3300 accepted every connection {_describe_paths(cluster)}.")
@@ -361,24 +423,26 @@ def test_msgr2_is_open(
 
 @gate("F1.6789")
 def test_msgr1_is_open(
+    *,
     ceph_routing: CephRouting,
     tcp_probe: TcpProbes,
     cluster: Cluster,
     blocked: Blocked,
     record: Record,
+    run: Run,
 ) -> None:
     """Runbook F1: `nc -vz -w 3 192.168.96.10 6789` → msgr1 open.
 
     STOP: TCP 6789 closed.
     """
-    require_routing_enabled(ceph_routing.config(), blocked, record)
+    _require_routing(ceph_routing, run, blocked)
     record("monitors", [str(monitor) for monitor in require_ceph(cluster).monitors])
     require_no_findings(check_monitor_ports_open(tcp_probe.msgr1(), cluster))
     record("observed", f"Port 6789 accepted every connection {_describe_paths(cluster)}.")
 
 
-def _describe_paths(cluster: Cluster) -> str:
+def _describe_paths(cluster: Cluster, node_count: int | None = None) -> str:
     """Return a phrase with the nodes and the monitors between which a gate has tested."""
     monitors = require_ceph(cluster).monitors
-    nodes = format_count(len(cluster.nodes), "node")
+    nodes = format_count(node_count or len(cluster.nodes), "node")
     return f"from {nodes} to {format_count(len(monitors), 'monitor')} ({join_words(monitors)})"

@@ -6,7 +6,6 @@ expect:
   F1.d: UNKNOWN
   F1.e: UNKNOWN
   F1.ping: UNKNOWN
-  F1.trace: UNKNOWN
   F1.3300: UNKNOWN
   F1.6789: UNKNOWN
 phase: f

@@ -1,5 +1,5 @@
-name: somebody changed a NIC of the gateway by hand
-expect: {F0.plan: FAIL, F0.apply: BLOCKED}
+name: somebody changed a NIC of the gateway by hand, and the plan leaves it alone
+expect: {F0.apply: UNKNOWN}
 phase: f
 faults:
   - tofu-plan: drifted

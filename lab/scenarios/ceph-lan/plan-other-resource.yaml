@@ -1,5 +1,5 @@
 name: the gateway's address in the plan differs from the inventory
-expect: {F0.plan: UNKNOWN, F0.apply: BLOCKED}
+expect: {F0.apply: UNKNOWN}
 phase: f
 faults:
   - tofu-plan: other-resource

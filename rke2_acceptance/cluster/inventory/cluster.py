@@ -116,7 +116,7 @@ class Tofu:
         program: The OpenTofu command on that host.
         chdir: The directory of the configuration. `~/` is the home directory on that host.
         plan: The name of the plan file in that directory.
-        resource: The resource address of the gateway in the plan.
+        resource: The resource address of the gateway in the plan, or "" to find it by its VM ID.
         nics: The path to the list of network interfaces in that resource.
         bridge: The bridge of the new network interface.
         ip_config: The path to the cloud-init addresses, if the resource has them.

@@ -304,7 +304,7 @@ class _ClusterBuilder:
             program=tofu["program"] or "tofu",
             chdir=str(self._directory / Path(chdir).expanduser()) if on_workstation else chdir,
             plan=tofu["plan"],
-            resource=tofu["resource"],
+            resource=tofu["resource"] or "",
             nics=tofu["nics"],
             bridge=tofu["bridge"],
             ip_config=tofu["ip_config"] or (),

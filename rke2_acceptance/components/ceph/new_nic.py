@@ -13,7 +13,7 @@ from ipaddress import IPv4Interface
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
@@ -163,10 +163,27 @@ def summarize_tofu_plan(plan: TofuPlan, cluster: Cluster) -> dict[str, Any]:
             f"{excerpt(resource.previous_address)} → {excerpt(resource.address)}"
             for resource in moved
         ]
-    if tofu and len(gateway_changes := plan.get_changes(tofu.resource)) == 1:
+    gateway_changes = (
+        plan.get_changes(_find_gateway_resource(plan, tofu, gateway)) if tofu and gateway else ()
+    )
+    if tofu and len(gateway_changes) == 1:
         added_address = find_added_address(gateway_changes[0], tofu)
         facts["cloud-init"] = "unchanged" if added_address is None else added_address or "changed"
     return facts
+
+
+def _find_gateway_resource(plan: TofuPlan, tofu: Tofu, gateway: Gateway) -> str:
+    """Return the inventory's resource address, or that of the only VM with the gateway's ID."""
+    if plan.get_changes(tofu.resource) or gateway.vm is None:
+        return tofu.resource
+    addresses = set()
+    for resource in plan.changes:
+        attributes = resource.change.before or resource.change.after or {}
+        # The resources of a VM's firewall have its ID too, but no NICs.
+        is_vm = resource.mode == "managed" and tofu.nics[0] in attributes
+        if is_vm and attributes.get("vm_id") == gateway.vm.vm_id:
+            addresses.add(resource.address)
+    return addresses.pop() if len(addresses) == 1 else tofu.resource
 
 
 def _destroys_nothing(plan: TofuPlan) -> bool:
@@ -251,9 +268,16 @@ def check_plan_adds_one_nic(
     If an address was attested for F1.a, the NIC must have that address.
     """
     tofu, gateway = require_inventory_key(cluster.tofu, "tofu:", cluster), require_gateway(cluster)
-    network, gateway_changes = require_ceph_network(cluster), plan.get_changes(tofu.resource)
+    network = require_ceph_network(cluster)
+    resource = _find_gateway_resource(plan, tofu, gateway)
+    gateway_changes = plan.get_changes(resource)
     key = f"`tofu: {{resource: …}}` in {cluster.source.name}"
-    problems = list(_check_no_other_changes(plan, tofu.resource))
+    problems = list(_check_no_other_changes(plan, resource))
+    if tofu.resource not in {"", resource}:
+        message = (
+            f"the gateway was found by its VM ID at {excerpt(resource)}; remove or correct {key}"
+        )
+        problems.append(Finding(message, level=Level.WARN))
     if plan.errored:
         reason = "planning failed, or some changes were deferred"
         hint: str = Fix("create a complete plan with -out")
@@ -263,7 +287,8 @@ def check_plan_adds_one_nic(
     if len(gateway_changes) != 1:
         message = f"the gateway appears {len(gateway_changes)} times in the plan"
         suggestion, hint = _suggest_gateway_resource(plan, gateway, key, absent=not gateway_changes)
-        details = [f"looked for {excerpt(tofu.resource)} in {plan.location}", suggestion]
+        wanted = excerpt(resource) if resource else "a single VM with the gateway's ID"
+        details = [f"looked for {wanted} in {plan.location}", suggestion]
         problems.append(
             Unknown(Finding(message, expected="must be once", details=details, hint=hint))
         )
@@ -279,7 +304,7 @@ def check_plan_adds_one_nic(
             gateway_changes[0], tofu, {str(address) for address in addresses}
         )
         problems += _check_new_address(addresses, network, cluster, attested_address)
-        problems += _check_no_gateway_drift(plan, tofu)
+        problems += _check_gateway_drift(plan, tofu, resource)
     return collect_findings(problems, hint="do not apply; find out why, and plan again with -out")
 
 
@@ -422,30 +447,24 @@ def _check_new_address(
         yield f"the new NIC gets {address}, but {attested_address} was attested as allocated"
 
 
-def _check_no_gateway_drift(plan: TofuPlan, tofu: Tofu) -> Problems:
-    """Yield a problem if a configured attribute of the gateway has drifted.
+def _check_gateway_drift(plan: TofuPlan, tofu: Tofu, address: str) -> Problems:
+    """Yield a warning if an attribute of the gateway that may be configured has drifted.
 
-    Other drift is only recorded.
+    If the plan reverts the drift, that is a change, which the other checks reject.
     """
-    configured = plan.configured_attributes.get(re.sub(r"\[[^\]]*\]", "", tofu.resource))
+    configured = plan.configured_attributes.get(re.sub(r"\[[^\]]*\]", "", address))
     # Blocks that the configuration generates with `dynamic` are not listed in the plan.
     managed_attributes = {*(configured or ()), *tofu.nics[:1], *tofu.ip_config[:1]}
-    for change in (resource.change for resource in plan.drift if resource.address == tofu.resource):
+    for change in (resource.change for resource in plan.drift if resource.address == address):
         if "delete" in change.actions:
             yield "the gateway changed outside OpenTofu: it was deleted"
-            continue
-        drifted = set(_list_changed_attributes(change))
-        if managed_drift := sorted(drifted & managed_attributes):
-            yield f"the gateway changed outside OpenTofu: {_format_names(managed_drift)} drifted"
-        other_attributes = sorted(drifted - managed_attributes)
-        if unclear := [
+        elif drifted := [
             name
-            for name in other_attributes
-            if configured is None or _looks_like_blocks(change, name)
+            for name in _list_changed_attributes(change)
+            if name in managed_attributes or configured is None or _looks_like_blocks(change, name)
         ]:
-            reason = "the plan does not show whether the configuration sets that"
-            message = f"{_format_names(unclear)} of the gateway drifted"
-            yield Unknown(Finding(message, details=[reason], hint=_MANUAL_REVIEW_HINT))
+            message = f"the gateway changed outside OpenTofu: {_format_names(drifted)} drifted"
+            yield Finding(message, level=Level.WARN)
 
 
 def _looks_like_blocks(change: Change, name: str) -> bool:

@@ -124,7 +124,7 @@ def _read_checkout(
 ) -> Query[CheckoutSettings[T] | NoCheckout]:
     """Return the main and the settings of one checkout, or `NoCheckout` if it does not exist."""
     result = yield location.build_git_command(observer, f"merge-base HEAD {REVIEWED_REF}")
-    commit = observer.or_placeholder(
+    commit: str | Unknown = observer.or_placeholder(
         lambda: parse_or_unknown(require_executed(result), parse_commit_id), "MAIN"
     )
     has_main = not isinstance(commit, Unknown)

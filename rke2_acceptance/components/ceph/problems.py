@@ -12,7 +12,9 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     combine_findings,
+    get_level,
     reword,
 )
 from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
@@ -39,11 +41,18 @@ _CHECK_PATH = Diagnose("check the monitor, F1.gw, F1.c and the return route from
 def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> Findings:
     """Return the problems as findings with this location, and this hint if they have no repair.
 
+    Warnings come last, and are left as they are.
+
     Raises:
-        InconclusiveError: all of the problems are `Unknown`.
+        InconclusiveError: no problem is a failure, and at least one is `Unknown`.
     """
     problems = list(problems)
-    return combine_findings(
+    warnings = [
+        problem
+        for problem in problems
+        if isinstance(problem, str) and get_level(problem) is Level.WARN
+    ]
+    failures = combine_findings(
         (
             Finding(problem, where=where, hint="" if Finding(problem).fix else hint)
             for problem in problems
@@ -51,6 +60,7 @@ def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> 
         ),
         (problem.reason for problem in problems if isinstance(problem, Unknown)),
     )
+    return (*failures, *dict.fromkeys(warnings))
 
 
 def collect_node_monitor_findings(

@@ -23,13 +23,13 @@ STAGES: Final[dict[Step, tuple[Stage, ...]]] = {
         ),
         Stage("review the saved plan, apply it, and keep its file", ("F0.apply",)),
         Stage(
-            "confirm the gateway's address and the return route with Ceph's owner; "
-            "do not enable routing yet",
+            "confirm the gateway's address and the return route with Ceph's owner, and list all "
+            "of Ceph's monitors in the inventory's `ceph.monitors`; do not enable routing yet",
             ("F1.a", "F1.b", "F1.nat", "F1.f"),
         ),
         Stage(
-            "merge `natgw_ceph_routing_enabled: true` and `natgw_ceph_address`, update the "
-            "bastion's checkout, and run the playbook bootstrap.yml",
+            "merge `natgw_ceph_routing_enabled: true` and `natgw_ceph_address`, update your "
+            "checkout, and run the playbook bootstrap.yml from it",
             ("F1.c", "F1.d", "F1.e", "F1.gw", "F1.ping", "F1.trace", "F1.3300", "F1.6789"),
             # The address can be probed, and the routes followed, only once the interface is up.
             rechecked_ids=("F1.a", "F1.f"),

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from machines import tofu, tofu_builtin
+from rke2_acceptance.cluster.queries.findings import combine_findings
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.new_nic import check_plan_adds_one_nic, summarize_tofu_plan
@@ -75,11 +76,9 @@ def check_saved_plan(inventory, run):
         findings = check_plan_adds_one_nic(plan, inventory, None)
     except InconclusiveError as error:
         return "UNKNOWN", str(error)
-    return (
-        ("FAIL", "; ".join(findings))
-        if findings
-        else ("PASS", str(summarize_tofu_plan(plan, inventory)))
-    )
+    if combine_findings(findings, ()):
+        return "FAIL", "; ".join(findings)
+    return "PASS", "; ".join([str(summarize_tofu_plan(plan, inventory)), *findings])
 
 
 def serialize_results(outputs, production):

@@ -44,10 +44,13 @@ def test_a_late_first_pass_is_a_deviation(routing, earlier, message):
     [("60\n", 0, 60), ("", 0, None), ("60", 129, None), ("9" * 20, 0, None)],
 )
 def test_the_commit_time_is_parsed(text, rc, seconds):
-    *_, lines, _, time_request = CephRouting.config.first_requests(wetopi())
-    assert "--format=%ct" in time_request.command
-    outputs = {"": ("a" * 40 + "\n", 0), lines.command: ("", 1), time_request.command: (text, rc)}
-    client = CaptureClient(
-        {key: Captured("", out, "", code) for key, (out, code) in outputs.items()}
-    )
+    class Client(CaptureClient):
+        def _answer(self, request):
+            output = Captured("", "a" * 40 + "\n", "", 0)
+            if "--format=%ct" in request.command:
+                output = Captured("", text, "", rc)
+            self._captures = {request.command: output}
+            return super()._answer(request)
+
+    client = Client({})
     assert CephRouting(wetopi(), client).config().commit_time == seconds

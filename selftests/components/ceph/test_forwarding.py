@@ -9,7 +9,7 @@ from rke2_acceptance.components.ceph.network.firewall import check_ceph_traffic_
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.osd_ports import check_osd_ports_forwarded
 from rke2_acceptance.components.ceph.network.routes import Interface
-from selftests.components.gate_runner import get_check_verdict
+from selftests.components.ceph.verdicts import get_verdict_or_warning
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()
@@ -164,7 +164,11 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
         # iptables statements, which older nft versions do not identify.
         (ruleset([target("REJECT")], OUT, BACK), "FAIL"),
         (ruleset([target("QUEUE")], OUT, BACK), "UNKNOWN"),
-        (ruleset([*MATCHED, {"drop": None}], OUT, BACK), "UNKNOWN"),
+        (ruleset([*MATCHED, {"drop": None}], OUT, BACK), "WARN"),
+        (ruleset([CLAMP[0], {"drop": None}], OUT, BACK), "WARN"),
+        (ruleset([CLAMP[0], {"drop": None}], OUT), "FAIL"),
+        (ruleset([CLAMP[0], {"drop": None}], policy="accept"), "FAIL"),
+        (ruleset([CLAMP[0], {"drop": None}], DROP_NODE, OUT, BACK), "FAIL"),
         (ruleset([*MATCHED, ACCEPT], OUT, BACK), "PASS"),
         (ruleset([{"xt": None}], OUT, BACK), "UNKNOWN"),
         (ruleset([{"xt": None}, ACCEPT], OUT, BACK), "PASS"),
@@ -172,7 +176,7 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
 )
 def test_forwarding(rules, verdict):
     assert (
-        get_check_verdict(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
+        get_verdict_or_warning(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
         == verdict
     )
 

@@ -10,8 +10,16 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.network.firewall import check_nat_limited_to_wan
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import HostRoutes
-from selftests.components.ceph.test_forwarding import CLUSTER, LAN, SADDR, match, target
-from selftests.components.gate_runner import get_check_verdict
+from selftests.components.ceph.test_forwarding import (
+    CLUSTER,
+    DADDR,
+    LAN,
+    SADDR,
+    TCP_DPORT,
+    match,
+    target,
+)
+from selftests.components.ceph.verdicts import get_verdict_or_warning
 
 
 def nat(*rules, more=()):
@@ -136,7 +144,8 @@ def test_nat(rules, verdict):
     table = parse_next_hops('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
     host_routes = HostRoutes("wetopi-natgw01", table, {})
     assert (
-        get_check_verdict(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER)) == verdict
+        get_verdict_or_warning(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER))
+        == verdict
     )
 
 
@@ -165,3 +174,54 @@ def test_an_interface_to_the_nodes_or_ceph_is_not_the_wan(device, routes):
     host_routes = HostRoutes("wetopi-natgw01", parse_next_hops(f"[{default}{routes}]"), {})
     with pytest.raises(InconclusiveError, match=f"uses {device}, which leads to"):
         check_nat_limited_to_wan(nat([match(OIFNAME, device), MASQUERADE]), host_routes, CLUSTER)
+
+
+def other_table(*statements):
+    """Return a postrouting chain with one rule, in a table that the role does not render."""
+    table = {"family": "ip", "table": "nat"}
+    return [
+        {"chain": table | {"name": "post", "type": "nat", "hook": "postrouting"}},
+        {"rule": table | {"chain": "post", "expr": [*statements]}},
+    ]
+
+
+FROM_DOCKER = match(SADDR, {"prefix": {"addr": "172.17.0.0", "len": 16}})
+TO_LOCAL = match({"fib": {"result": "type", "flags": ["daddr"]}}, "local")
+ROUTES_WITH_STANDBY = [
+    {"dst": "default", "gateway": "203.0.113.1", "dev": "eth1"},
+    {"dst": "default", "gateway": "192.0.2.1", "dev": "eth3", "metric": 100},
+    {"dst": "default", "gateway": "192.168.96.1", "dev": "eth2", "metric": 200},
+    {"dst": "10.72.0.0/23", "dev": "eth0"},
+]
+
+
+def check_with_standby(rules):
+    host_routes = HostRoutes("wetopi-natgw01", parse_next_hops(json.dumps(ROUTES_WITH_STANDBY)), {})
+    return get_verdict_or_warning(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER))
+
+
+@pytest.mark.parametrize(
+    ("more", "verdict"),
+    [
+        (other_table(match(OIFNAME, "eth3"), MASQUERADE), "PASS"),
+        (other_table(match(OIFNAME, "eth2"), MASQUERADE), "FAIL"),
+        (other_table(FROM_DOCKER, target("MASQUERADE")), "WARN"),
+        (other_table(match(IIFNAME, "wg0"), MASQUERADE), "WARN"),
+        (other_table(match(IIFNAME, "eth0"), MASQUERADE), "FAIL"),
+        (other_table(match(SADDR, "10.72.0.43"), MASQUERADE), "FAIL"),
+        (inward(match(DADDR, "203.0.113.31"), TO_PORT), "WARN"),
+        (inward(match(DADDR, "192.168.96.21"), TO_PORT), "FAIL"),
+        (inward(TO_LOCAL, TO_PORT), "WARN"),
+        (inward(match(TCP_DPORT, 443), TO_PORT), "WARN"),
+        (inward(match(TCP_DPORT, 6900), TO_PORT), "FAIL"),
+        (inward(match(OIFNAME, "eth2", "!="), TO_PORT), "FAIL"),
+    ],
+)
+def test_other_nat_fails_only_if_it_may_match_cephs_traffic(more, verdict):
+    assert check_with_standby(nat([WAN, MASQUERADE], more=more)) == verdict
+
+
+def test_the_roles_own_source_nat_must_exist_and_name_the_wan():
+    assert check_with_standby(nat([WAN, MASQUERADE], [FROM_DOCKER, MASQUERADE])) == "FAIL"
+    assert check_with_standby(nat(more=other_table(FROM_DOCKER, MASQUERADE))) == "FAIL"
+    assert check_with_standby(nat(more=inward(FROM_WAN, TO_PORT))) == "FAIL"

@@ -37,10 +37,11 @@ from rke2_acceptance.components.ceph.network.routes import (
     Interface,
     NoRoute,
     check_gateway_routes,
+    check_no_ceph_network_overlap,
     parse_interfaces,
 )
 from rke2_acceptance.components.nodes.network import PingResult
-from selftests.components.gate_runner import get_check_verdict
+from selftests.components.ceph.verdicts import get_verdict_or_warning
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()
@@ -85,7 +86,7 @@ FULL = PingResult(str(MONITOR), 1, 3, 0, "100", output="ping: sendmsg: No buffer
 def test_mtu(fitting, too_long, verdict):
     probes = [MtuProbe(node.name, str(MONITOR), GOOD, LONG) for node in CLUSTER.nodes[1:]]
     probes.append(MtuProbe(CLUSTER.nodes[0].name, str(MONITOR), fitting, too_long))
-    assert get_check_verdict(lambda: check_path_mtu(probes, CLUSTER)) == verdict
+    assert get_verdict_or_warning(lambda: check_path_mtu(probes, CLUSTER)) == verdict
 
 
 def test_a_smaller_mtu_is_reported_with_how_to_flush_the_cache():
@@ -148,7 +149,7 @@ def test_trace(text, lookup, verdict):
         for node in CLUSTER.nodes
     ]
     check = check_traces_use_gateway
-    assert get_check_verdict(lambda: check(probes, lookups, INTERFACES, CLUSTER)) == verdict
+    assert get_verdict_or_warning(lambda: check(probes, lookups, INTERFACES, CLUSTER)) == verdict
 
 
 @pytest.mark.parametrize(
@@ -174,7 +175,9 @@ def test_the_gateways_connected_route(text, verdict):
     table = Unknown("not asked") if text is None else parse_next_hops(text)
     host_routes = HostRoutes("wetopi-natgw01", table, lookups)
     assert (
-        get_check_verdict(lambda: check_gateway_routes(host_routes, INTERFACES, ROUTING, CLUSTER))
+        get_verdict_or_warning(
+            lambda: check_gateway_routes(host_routes, INTERFACES, ROUTING, CLUSTER)
+        )
         == verdict
     )
 
@@ -183,9 +186,11 @@ def test_the_gateways_connected_route(text, verdict):
     ("before", "after", "idle_drops", "ping", "verdict"),
     [
         (7, 7, None, GOOD, "PASS"),
-        (7, 10, 0, GOOD, "FAIL"),
-        (7, 10, 2, GOOD, "FAIL"),
-        (7, 10, 3, GOOD, "UNKNOWN"),
+        (7, 10, 0, GOOD, "WARN"),
+        (7, 10, 2, GOOD, "WARN"),
+        (7, 10, 3, GOOD, "WARN"),
+        (7, 10, 0, PingResult(str(MONITOR), 0, 3, 2, "33"), "FAIL"),
+        (7, 10, 0, Unknown("no ping"), "UNKNOWN"),
         (7, 10, 9, LOST, "FAIL"),
         (7, 10, 0, LOST, "FAIL"),
         (7, 7, None, LOST, "UNKNOWN"),
@@ -197,10 +202,11 @@ def test_reverse_path_filter(before, after, idle_drops, ping, verdict):
     filters = RpFilterSettings({"all": 0, "eth0": 1, "eth2": 2})
     check = check_no_rp_filter_drops
     drops = RpFilterDrops(before, after, pings, idle_drops)
-    assert get_check_verdict(lambda: check(drops, filters, CLUSTER)) == verdict
+    assert get_verdict_or_warning(lambda: check(drops, filters, CLUSTER)) == verdict
     missing = RpFilterSettings({"all": 1, "eth0": 1})
     assert (
-        get_check_verdict(lambda: check(RpFilterDrops(7, 7, pings), missing, CLUSTER)) == "UNKNOWN"
+        get_verdict_or_warning(lambda: check(RpFilterDrops(7, 7, pings), missing, CLUSTER))
+        == "UNKNOWN"
     )
 
 
@@ -237,7 +243,7 @@ def test_an_interface_without_carrier_is_inconclusive(flags, verdict):
     links = [{"ifname": "eth2", "flags": flags, "addr_info": []}]
     (interface,) = parse_interfaces(json.dumps(links))
     assert interface.up
-    assert get_check_verdict(lambda: require_carrier(interface) or ()) == verdict
+    assert get_verdict_or_warning(lambda: require_carrier(interface) or ()) == verdict
 
 
 def test_an_address_conflict_is_marked_so_that_it_cannot_be_accepted():
@@ -246,3 +252,75 @@ def test_an_address_conflict_is_marked_so_that_it_cannot_be_accepted():
     )
     (finding,) = check_no_address_conflict(replies)
     assert finding.shows == Cause.DUPLICATE_ADDRESS
+
+
+TWO_ADDRESSES = (Interface("eth0", up=True, addresses=(GATEWAY, IPv4Address("10.72.0.1"))),)
+
+
+@pytest.mark.parametrize(
+    ("traced_node", "lookup", "verdict"),
+    [
+        ("rke-", OTHER_ROUTER, "PASS"),
+        ("rke-cp01", THROUGH, "WARN"),
+        ("rke-cp01", ON_LINK, "FAIL"),
+        ("rke-platform01", THROUGH, "UNKNOWN"),
+    ],
+)
+def test_one_server_must_trace_through_any_address_of_the_gateway(traced_node, lookup, verdict):
+    hops = parse_traceroute(" 1  10.72.0.2  0.2 ms\n 2  192.168.96.10  0.4 ms")
+    traces = [
+        Trace(node.name, MONITOR, hops)
+        if node.name.startswith(traced_node)
+        else Trace(node.name, MONITOR, Unknown("no tool"), has_tool=False)
+        for node in CLUSTER.nodes
+    ]
+    routes = [
+        HostRoutes(node.name, (), {MONITOR: lookup if node.name == "rke-cp02" else THROUGH})
+        for node in CLUSTER.nodes
+    ]
+    assert (
+        get_verdict_or_warning(
+            lambda: check_traces_use_gateway(traces, routes, TWO_ADDRESSES, CLUSTER)
+        )
+        == verdict
+    )
+
+
+@pytest.mark.parametrize(("source", "verdict"), [("10.72.0.1", "PASS"), ("203.0.113.31", "FAIL")])
+def test_the_gateway_may_reach_the_nodes_from_either_lan_address(source, verdict):
+    to_ceph = route('[{"dst":"192.168.96.0/20","dev":"eth2","prefsrc":"192.168.96.31"}]')
+    to_nodes = route(json.dumps([{"dst": "10.72.0.0/23", "dev": "eth0", "prefsrc": source}]))
+    lookups = {MONITOR: to_ceph} | {node.address: to_nodes for node in CLUSTER.nodes}
+    routes = HostRoutes("wetopi-natgw01", (to_ceph,), lookups)
+    assert (
+        get_verdict_or_warning(
+            lambda: check_gateway_routes(routes, TWO_ADDRESSES, ROUTING, CLUSTER)
+        )
+        == verdict
+    )
+
+
+BLACKHOLE = {"type": "blackhole", "dst": "192.168.0.0/16"}
+VIA_GATEWAY = {"gateway": "10.72.0.2", "dev": "eth0"}
+
+
+@pytest.mark.parametrize(
+    ("on_node", "on_gateway", "verdict"),
+    [
+        ([], [BLACKHOLE], "WARN"),
+        ([], [BLACKHOLE | {"dst": "192.168.97.0/24"}], "FAIL"),
+        ([], [{"dst": "192.168.0.0/16", "dev": "docker0"}], "FAIL"),
+        ([VIA_GATEWAY | {"dst": "192.168.0.0/16"}], [], "PASS"),
+        ([BLACKHOLE, VIA_GATEWAY | {"dst": "192.168.96.0/20"}], [], "WARN"),
+        ([BLACKHOLE, VIA_GATEWAY | {"dst": "192.168.96.10"}], [], "FAIL"),
+    ],
+)
+def test_a_wider_route_fails_only_if_it_takes_cephs_traffic(on_node, on_gateway, verdict):
+    node = HostRoutes("rke-cp01", parse_next_hops(json.dumps(on_node)), {MONITOR: THROUGH})
+    gateway = HostRoutes("wetopi-natgw01", parse_next_hops(json.dumps(on_gateway)), {})
+    assert (
+        get_verdict_or_warning(
+            lambda: check_no_ceph_network_overlap([node], gateway, INTERFACES, CLUSTER)
+        )
+        == verdict
+    )

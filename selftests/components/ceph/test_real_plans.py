@@ -70,7 +70,7 @@ def test_the_lab_plan_has_the_structure_of_a_real_one():
 
 
 def test_a_plan_does_not_name_blocks_that_are_dynamic():
-    """The NICs are dynamic blocks, but their drift still counts (see `drift-of-a-nic`)."""
+    """The NICs are dynamic blocks, but their drift still warns (see `drift-of-a-nic`)."""
     module = load_recorded_plan()["configuration"]["root_module"]["module_calls"]["vm"]["module"]
     assert "initialization" in module["resources"][0]["expressions"]
     assert "network_device" not in module["resources"][0]["expressions"]

@@ -2,6 +2,7 @@
 
 import json
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -18,11 +19,11 @@ from rke2_acceptance.components.ceph.new_nic import (
 )
 from rke2_acceptance.components.ceph.tofu_plan import parse_tofu_plan
 from rke2_acceptance.lab.components.ceph import tofu
-from selftests.components.gate_runner import get_check_verdict
+from selftests.components.ceph.verdicts import get_verdict_or_warning
 from selftests.components.world import wetopi
 from selftests.lab.world import world_at
 
-CLUSTER = wetopi()
+CLUSTER = replace(wetopi(), tofu=replace(wetopi().tofu, resource=tofu.GATEWAY_RESOURCE))
 SHA = "ab" * 32
 
 
@@ -59,7 +60,6 @@ def test_the_expected_plan_passes():
         ("two-nics", "would have 4"),
         ("firewall", "`firewall` of the new NIC is `True`, must be `false`"),
         ("more-memory", "also changes `memory`"),
-        ("drifted", "`network_device` drifted"),
         ("other-address", "192.168.69.31/20 is not a usable address"),
     ],
 )
@@ -98,9 +98,6 @@ def test_an_address_that_was_not_attested_fails():
         (lambda d: gateway(d)["after_unknown"].update(network_device=True), "known after"),
         (lambda d: gateway(d)["after_unknown"]["network_device"].__setitem__(0, True), "NIC 0"),
         (lambda d: d["variables"]["vms"].update(value={}), "give none as"),
-        (lambda d: (d.update(configuration={}),
-                    d["resource_drift"][0]["change"]["before"].update(tags=[])), "does not show"),
-        (lambda d: d["resource_drift"][0]["change"]["before"].update(disk=[{"size": 8}]), "`disk`"),
     ],
 )  # fmt: skip
 def test_unknown_values_are_inconclusive(change, message):
@@ -120,10 +117,12 @@ OTHER_ADDRESS = 'module.vms["wetopi-natgw01"].proxmox_virtual_environment_vm.vm[
 
 
 def move_gateway(address):
-    """Return an edit that gives the gateway a different resource address than the inventory."""
+    """Return an edit that gives the gateway another resource address, and no VM ID."""
 
     def change(document):
         document["resource_changes"][0]["address"] = address
+        gateway(document)["before"]["vm_id"] = None
+        gateway(document)["after"]["vm_id"] = None
         document["resource_drift"] = []
 
     return change
@@ -131,7 +130,7 @@ def move_gateway(address):
 
 @pytest.mark.parametrize("address", [OTHER_ADDRESS, "proxmox_virtual_environment_vm.gw"])
 def test_a_gateway_at_another_address_is_suggested_but_not_checked(address):
-    """The gateway is recognized by its VM ID or name, so the operator corrects only one line."""
+    """The gateway resembles a resource by name, so the operator corrects only one line."""
     with pytest.raises(InconclusiveError) as error:
         check_plan_adds_one_nic(build_plan(move_gateway(address)), CLUSTER, None)
     text = str(error.value)
@@ -176,7 +175,7 @@ def test_a_second_change_fails_even_if_the_gateway_is_not_found(actions, verdict
         document["resource_changes"][1]["change"]["actions"] = actions
 
     assert (
-        get_check_verdict(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
+        get_verdict_or_warning(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
         == verdict
     )
 
@@ -187,7 +186,9 @@ def test_a_single_change_is_the_gateways_only_if_it_is_an_update(actions):
         move_gateway(OTHER_ADDRESS)(document)
         gateway(document)["actions"] = actions
 
-    verdict = get_check_verdict(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
+    verdict = get_verdict_or_warning(
+        lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None)
+    )
     assert verdict == ("FAIL" if actions == ["create"] else "UNKNOWN")
 
 
@@ -251,7 +252,7 @@ def test_the_new_nic(nic, verdict):
         gateway(document)["after"]["network_device"][-1].update(nic)
 
     assert (
-        get_check_verdict(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
+        get_verdict_or_warning(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
         == verdict
     )
 
@@ -323,3 +324,43 @@ def test_a_change_of_cloud_init_warns_of_a_reboot_and_of_new_host_keys():
     assert "SSH host keys" in host_keys
     assert list_plan_warnings(summarize_tofu_plan(build_plan(), CLUSTER)) == []
     assert list_plan_warnings(None) == []
+
+
+@pytest.mark.parametrize("attributes", [{"network_device": []}, {"disk": [{"size": 8}]}])
+def test_drift_warns_unless_the_plan_reverts_it(attributes):
+    def drift(document):
+        document["resource_drift"][0]["change"]["before"].update(attributes)
+
+    def revert(document):
+        drift(document)
+        gateway(document)["after"].update(attributes)
+
+    assert check_plan(build_plan(drift)) == "WARN"
+    assert check_plan(build_plan(revert)) == "FAIL"
+
+
+def check_plan(plan, resource=tofu.GATEWAY_RESOURCE):
+    cluster = replace(CLUSTER, tofu=replace(CLUSTER.tofu, resource=resource))
+    return get_verdict_or_warning(lambda: check_plan_adds_one_nic(plan, cluster, None))
+
+
+def test_a_unique_vm_id_finds_the_gateway():
+    assert check_plan(build_plan(), "") == "PASS"
+    assert check_plan(build_plan(), OTHER_ADDRESS) == "WARN"
+    larger = build_plan(lambda document: gateway(document)["after"].update(cpu=[{"cores": 64}]))
+    assert check_plan(larger, "") == "FAIL"
+
+
+@pytest.mark.parametrize(
+    ("attributes", "action", "verdict"),
+    [
+        ({"vm_id": 8031}, "no-op", "PASS"),
+        ({"vm_id": 8031}, "update", "FAIL"),
+        ({"vm_id": 8031, "network_device": []}, "no-op", "UNKNOWN"),
+    ],
+)
+def test_another_resource_with_the_gateways_vm_id(attributes, action, verdict):
+    change = {"actions": [action], "before": attributes, "after": attributes}
+    other = {"address": "other.resource", "mode": "managed", "change": change}
+    plan = build_plan(lambda document: document["resource_changes"].append(other))
+    assert check_plan(plan, "") == verdict

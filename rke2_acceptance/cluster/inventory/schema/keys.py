@@ -152,8 +152,8 @@ _TOFU: Final = {
     "plan": Key(values.read_word, "The name of the saved plan in that directory.", _ALWAYS),
     "resource": Key(
         values.read_line,
-        "The resource address of the gateway, as `tofu state list` shows it.",
-        _ALWAYS,
+        "The resource address of the gateway, as `tofu state list` shows it. By default, or if "
+        "the plan has no such resource, the gateway is found by its VM ID.",
     ),
     "nics": Key(
         values.read_dotted_path,

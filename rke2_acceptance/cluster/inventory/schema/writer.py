@@ -335,7 +335,7 @@ def _describe_site(cluster: Cluster) -> dict[str, Any]:
             "program": None if tofu.program == "tofu" else tofu.program,
             "chdir": tofu.chdir,
             "plan": tofu.plan,
-            "resource": tofu.resource,
+            "resource": tofu.resource or None,
             "nics": ".".join(tofu.nics),
             "bridge": tofu.bridge,
             "ip_config": ".".join(tofu.ip_config) or None,

@@ -81,6 +81,7 @@ class Route(NamedTuple):
     source: IPv4Address | IPv6Address | None
     flags: tuple[str, ...]
     scope: str = ""
+    metric: int = 0
 
     @property
     def is_default(self) -> bool:
@@ -125,7 +126,9 @@ class _RouteEntry(_NextHop, frozen=True, kw_only=True):
             source = None if self.prefsrc is UNSET else address_type(self.prefsrc)
         except ValueError:
             raise ParseError(f"a route has an invalid IPv{version} address") from None
-        return Route(network, self.type, hop.dev, gateway, source, self.flags, self.scope)
+        return Route(
+            network, self.type, hop.dev, gateway, source, self.flags, self.scope, self.metric
+        )
 
 
 class Neighbor(JsonModel, frozen=True):

@@ -24,13 +24,14 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph_network,
     require_gateway,
 )
-from rke2_acceptance.components.ceph.network.ceph_routing import ADDRESS_VARIABLE, RoutingConfig
+from rke2_acceptance.components.ceph.network.gateway_variables import ADDRESS_VARIABLE
 from rke2_acceptance.components.ceph.network.routes import Interface, Routes
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
 
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.common.findings.attestations import Attestation
+    from rke2_acceptance.components.ceph.network.ceph_routing import RoutingConfig
 
 _ARP_REPLY: Final = re.compile(
     r"(?:Unicast|Broadcast) reply from (?P<address>[0-9.]+) \[(?P<mac>[0-9A-Fa-f:]{17})\].*"
@@ -156,7 +157,7 @@ def get_attested_address(statement: Attestation, cluster: Cluster) -> IPv4Addres
 
 
 def check_address_as_attested(address: IPv4Address, routing: RoutingConfig) -> Findings:
-    """Return a finding if HEAD configures a gateway address other than the attested one."""
+    """Return a finding if main configures a gateway address other than the attested one."""
     if routing.variables.address in (None, address):
         return ()
     message = (

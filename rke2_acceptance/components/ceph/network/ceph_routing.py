@@ -1,44 +1,49 @@
 """Whether the reviewed configuration enables the gateway's Ceph routing (runbook, F1, "Apply").
 
-The runbook's "flip" is the commit that sets `natgw_ceph_routing_enabled: true` in the group
-variables, at HEAD of the bastion's infrastructure checkout. A change that is uncommitted, or merged
-but not pulled, does not count.
+The runbook's "flip" is the commit that sets `natgw_ceph_routing_enabled: true` for the gateway.
+It must be merged, and pulled into the checkout on the bastion or on the workstation.
 """
 
 from __future__ import annotations
 
 import re
+import shlex
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Interface
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
-from rke2_acceptance.cluster.queries.host.git import build_git_command, parse_commit_id
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, require_no_findings
+from rke2_acceptance.cluster.queries.host.git import parse_commit_id
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, Result
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
     parse_stdout,
-    require_executed,
+    require_known,
     require_success,
 )
-from rke2_acceptance.components.ceph.problems import build_inconclusive_error
-from rke2_acceptance.components.preconditions import checkouts
+from rke2_acceptance.components.ceph.network.gateway_variables import (
+    ADDRESS_VARIABLE,
+    ENABLED_VARIABLE,
+    GROUP_VARS_PATH,
+    build_variables_error,
+    parse_variables_file,
+    query_gateway_variables,
+)
+from rke2_acceptance.components.ceph.newest_checkout import query_newest_checkout
 from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-GROUP_VARS_PATH: Final = "ansible/inventories/prod/group_vars/all.yml"
-ENABLED_VARIABLE: Final = "natgw_ceph_routing_enabled"
-ADDRESS_VARIABLE: Final = "natgw_ceph_address"
+    from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
 
-_VARIABLE_LINE = re.compile(r"(?P<name>natgw_ceph_\w+):(?:[ \t]+(?P<value>.*))?")
-_QUOTED_SCALAR = re.compile(r"\"(?P<double>[^\"\\]*)\"(?:\s+#.*)?|'(?P<single>[^']*)'(?:\s+#.*)?")
-# These are the booleans of YAML 1.1, which Ansible also accepts.
-_YAML_TRUE: Final = {"true", "yes", "on"}
-_YAML_FALSE: Final = {"false", "no", "off"}
+_NO_SIGNATURES: Final = "-c log.showSignature=false "
+# These are the booleans of YAML 1.1, and the numbers that Ansible accepts for them.
+_YAML_TRUE: Final = {"true", "yes", "on", "1"}
+_YAML_FALSE: Final = {"false", "no", "off", "0"}
 
 
 class RoutingVariables(NamedTuple):
@@ -49,16 +54,29 @@ class RoutingVariables(NamedTuple):
 
 
 class RoutingConfig(NamedTuple):
-    """The routing variables at a checkout's HEAD, and the last commit that changed the flag."""
+    """The routing variables at a checkout's main, and the last commit that changed the flag."""
 
     location: str
     head: str
     variables: RoutingVariables
     commit: str
     commit_time: int | None = None  # Unix time, or None if Git does not report it
+    flag_path: str = GROUP_VARS_PATH  # the file whose value of the flag takes precedence
+    warnings: Findings = ()  # about the other checkout
 
     def __str__(self) -> str:
         return f"{self.location} at {self.head[:12]}"
+
+
+@dataclass(frozen=True, slots=True)
+class _CheckoutVariables:
+    """The routing variables of one checkout, and the file that sets the flag."""
+
+    variables: RoutingVariables
+    flag_path: str = field(default=GROUP_VARS_PATH, compare=False)
+
+
+_DEFAULTS: Final = _CheckoutVariables(RoutingVariables(enabled=False, address=None))
 
 
 class CephRouting(Observer):
@@ -66,32 +84,48 @@ class CephRouting(Observer):
 
     @query
     def config(self) -> Query[RoutingConfig]:
-        """Return the routing configuration at HEAD of the bastion's infrastructure checkout."""
-        location = checkouts.get_bastion_checkout_location(self.cluster)
-        git_commands = (
-            "rev-parse HEAD",
-            f"grep -h -e '^natgw_ceph_' HEAD -- {GROUP_VARS_PATH}",
-            f"log -1 --format=%H -G'^{ENABLED_VARIABLE}:' HEAD -- {GROUP_VARS_PATH}",
-            f"log -1 --format=%ct -G'^{ENABLED_VARIABLE}:' HEAD -- {GROUP_VARS_PATH}",
+        """Return the routing configuration of the infrastructure checkout whose main is ahead."""
+        checkouts = yield from query_newest_checkout(
+            self, self._read_variables, self.cluster.admin_host
         )
-        head, lines, log, commit_time = yield [
-            self.command_on(location.host, build_git_command(location.path, arguments))
-            for arguments in git_commands
-        ]
-        no_line = require_executed(lines).rc == 1 and not lines.stdout and not lines.stderr_text
-        if lines.rc != 0 and not no_line:
-            raise build_inconclusive_error(
-                lines, "git cannot read the variables: does the checkout exist (E.0)?"
-            )
-        variables = parse_stdout(lines, parse_routing_variables)
+        location = checkouts.newest.location
+        settings = self.or_placeholder(
+            lambda: require_known(checkouts.newest.settings) or _DEFAULTS, _DEFAULTS
+        )
+        require_no_findings(checkouts.findings)
+        changes = (
+            f"-G'^[^#]*{ENABLED_VARIABLE}' {location.commit} -- {shlex.quote(settings.flag_path)}"
+        )
+        log, commit_time = yield (
+            location.build_git_command(self, f"log -1 --format=%H {changes}", _NO_SIGNATURES),
+            location.build_git_command(self, f"log -1 --format=%ct {changes}", _NO_SIGNATURES),
+        )
         commit = parse_stdout(log, parse_commit_id) if require_success(log).stdout.strip() else ""
         return RoutingConfig(
             str(location),
-            parse_stdout(require_success(head), parse_commit_id),
-            variables,
+            location.commit,
+            settings.variables,
             commit,
             _parse_commit_time(commit_time),
+            settings.flag_path,
+            checkouts.findings,
         )
+
+    def _read_variables(self, location: CheckoutLocation) -> Query[_CheckoutVariables | None]:
+        """Return the routing variables of one checkout, or None if it sets neither of them."""
+        definitions = yield from query_gateway_variables(self, location)
+        if not definitions:
+            return None
+        try:
+            variables = _convert_variables({name: item.value for name, item in definitions.items()})
+        except ParseError as error:
+            paths = [item.path for item in definitions.values()]
+            raise build_variables_error(location, str(error), paths) from None
+        flag = definitions.get(ENABLED_VARIABLE)
+        # The role's default is meant to be overridden, so messages do not point to its file.
+        if flag is None or ("/defaults/" in flag.path and not variables.enabled):
+            return _CheckoutVariables(variables)
+        return _CheckoutVariables(variables, flag.path)
 
 
 def _parse_commit_time(result: Result) -> int | None:
@@ -101,29 +135,20 @@ def _parse_commit_time(result: Result) -> int | None:
 
 
 def parse_routing_variables(text: str) -> RoutingVariables:
-    """Parse the lines of the group variables that start with `natgw_ceph_`."""
-    variables: dict[str, str] = {}
-    for line in text.splitlines():
-        if (match := _VARIABLE_LINE.fullmatch(line.rstrip())) is None:
-            raise ParseError("a line is not a gateway variable")
-        if match["name"] in variables:
-            raise ParseError(f"{match['name']} is defined twice")
-        variables[match["name"]] = _parse_yaml_scalar(match["value"] or "")
-    flag = variables.get(ENABLED_VARIABLE, "false").lower()
+    """Parse the routing variables in a single file of Ansible variables."""
+    return _convert_variables(parse_variables_file(text))
+
+
+def _convert_variables(variables: Mapping[str, object]) -> RoutingVariables:
+    """Return the flag and the address, or raise `ParseError` unless both are literals."""
+    flag = str(variables.get(ENABLED_VARIABLE, "false")).strip().lower()
     if flag not in _YAML_TRUE | _YAML_FALSE:
         raise ParseError(f"{ENABLED_VARIABLE} is neither true nor false")
-    address = variables.get(ADDRESS_VARIABLE, "")
+    address = str(variables.get(ADDRESS_VARIABLE, "")).strip()
     try:
         return RoutingVariables(flag in _YAML_TRUE, IPv4Interface(address).ip if address else None)
     except ValueError:
         raise ParseError(f"{ADDRESS_VARIABLE} is not an IPv4 address") from None
-
-
-def _parse_yaml_scalar(text: str) -> str:
-    """Return a YAML value without its quotes and trailing comment."""
-    if match := _QUOTED_SCALAR.fullmatch(text.strip()):
-        return match["double"] if match["double"] is not None else match["single"]
-    return re.split(r"(?:^|\s)#", text, maxsplit=1)[0].strip()
 
 
 def require_routing_enabled(
@@ -144,10 +169,10 @@ def require_routing_enabled(
         },
     )
     if not routing.variables.enabled:
-        details = [f"{routing} does not set {ENABLED_VARIABLE}: true in {GROUP_VARS_PATH}"]
+        details = [f"{routing} does not set {ENABLED_VARIABLE}: true in {routing.flag_path}"]
         hint = (
             "after F1.a, F1.b, F1.nat and F1.f: merge the reviewed PR,\n"
-            "then `git pull --ff-only` in that checkout, and run bootstrap.yml"
+            "then `git pull --ff-only` in either checkout, and run bootstrap.yml from it"
         )
         blocked(
             Finding(

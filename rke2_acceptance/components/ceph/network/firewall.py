@@ -16,14 +16,21 @@ from ipaddress import IPv4Network
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, combine_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Level,
+    combine_findings,
+)
 from rke2_acceptance.cluster.queries.results import excerpt, require_known
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.messages.text import join_abbreviated, sanitize
 from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
     require_ceph_network,
     require_gateway,
+    require_inventory_key,
     require_ipv4_address,
 )
 from rke2_acceptance.components.ceph.network.nftables import (
@@ -52,6 +59,8 @@ if TYPE_CHECKING:
 
 FORWARD_CHAIN: Final = "inet wetopi_filter forward"
 """The chain that the role nat_gateway renders (runbook, F1 gate c)."""
+_NAT_TABLE: Final = "wetopi_nat"
+OSD_PORTS: Final = range(6800, 7301)
 
 # A rule must match on one of these fields to apply to a specific path rather than to any packet.
 _PATH_FIELDS: Final = {"saddr", "daddr", "iifname", "iif", "oifname", "oif"}
@@ -122,11 +131,21 @@ def check_ceph_traffic_forwarded(
         return (_add_repair(make_finding(f"{gateway.name} has no forward chain {FORWARD_CHAIN}")),)
     failures: dict[str, list[str]] = defaultdict(list)
     unknown: dict[str, list[str]] = defaultdict(list)
+    warnings: dict[Chain, Finding] = {}
     for packet, description in _build_test_packets(
         cluster, ceph, find_lan_interface(interfaces, gateway)
     ):
         for table, chain in chains:
             verdict, by_rule = _PacketEvaluator(packet, table).evaluate_chain(chain)
+            if verdict is PacketVerdict.UNKNOWN:
+                # The runbook asks for the accept rules, and later gates measure the path itself.
+                evaluator = _PacketEvaluator(packet, table, skips_unclear_drops=True)
+                verdict, by_rule = evaluator.evaluate_chain(chain)
+                message = (
+                    f"a drop rule of {chain} cannot be evaluated; F1.3300 and F1.6789 test "
+                    "whether the monitors can be reached"
+                )
+                warnings[chain] = Finding(message, where=gateway.name, level=Level.WARN)
             if verdict is PacketVerdict.UNKNOWN:
                 unknown[f"cannot determine what {chain} does with Ceph's packets"].append(
                     description
@@ -137,13 +156,14 @@ def check_ceph_traffic_forwarded(
                 failures[f"no rule of {chain} accepts Ceph's packets, only its policy"].append(
                     description
                 )
-    return combine_findings(
+    findings = combine_findings(
         (
             _add_repair(make_finding(message, details=descriptions))
             for message, descriptions in failures.items()
         ),
         (make_finding(message, details=descriptions) for message, descriptions in unknown.items()),
     )
+    return findings or tuple(warnings.values())
 
 
 def _build_test_packets(
@@ -196,6 +216,7 @@ class _PacketEvaluator(NamedTuple):
     table: Table
     depth: int = 0
     needs_return_rule: bool = True  # The runbook asks for a rule of its own for the replies.
+    skips_unclear_drops: bool = False
 
     def evaluate_chain(self, chain: Chain | None) -> tuple[PacketVerdict, bool]:
         """Return the chain's verdict on the packet, and whether a rule decided it."""
@@ -237,11 +258,13 @@ class _PacketEvaluator(NamedTuple):
         return MatchResult.UNKNOWN if unclear else MatchResult.ALL
 
     def _should_skip_rule(self, rule: Rule, verdict: PacketVerdict) -> bool:
-        """Return whether the rule is a rate-limit drop or a catch-all accept of replies."""
+        """Return whether the rule is a drop that is left out, or a catch-all accept of replies."""
         names = {name for name, _ in list_statements(rule)}
         if verdict is PacketVerdict.DROPPED:
             # The packets under test are assumed to stay within any rate limit.
-            return bool(names & _RATE_LIMIT_STATEMENTS)
+            return bool(names & _RATE_LIMIT_STATEMENTS) or (
+                self.skips_unclear_drops and self._has_unsupported_match(rule)
+            )
         if (
             not (self.packet.is_reply and self.needs_return_rule)
             or verdict is not PacketVerdict.ACCEPTED
@@ -260,6 +283,15 @@ class _PacketEvaluator(NamedTuple):
             for part in split_concatenation(expression) or [expression]
         ]
         return _PATH_FIELDS.isdisjoint(map(get_field_name, parts))
+
+    def _has_unsupported_match(self, rule: Rule) -> bool:
+        """Return whether the rule has a condition that is not understood, such as `tcp flags`."""
+        return any(
+            self._match_statement(name, value) is MatchResult.UNKNOWN
+            for name, value in list_statements(rule)
+            # A concatenation is also unknown if it is understood and names a part of Ceph.
+            if name in {"match", "xt"} and not split_concatenation(get_key(value, "left"))
+        )
 
     def _evaluate_rule(self, rule: Rule) -> PacketVerdict | None:
         """Return the rule's verdict, assuming that it matches, or None if it has none."""
@@ -308,39 +340,71 @@ def check_nat_limited_to_wan(
 ) -> Findings:
     """Return a finding for each NAT rule that is not limited to the WAN interface.
 
-    The WAN interface is the one with the default route. Having no NAT rule at all is a finding too.
+    A rule that cannot match Ceph's traffic only gets a warning, except for source NAT in the role's
+    own table, which the runbook limits to the WAN. Having no source NAT is a failure too.
     """
-    wan = _find_wan_interface(host_routes, cluster)
+    wans = _find_wan_interfaces(host_routes, cluster)
     make_finding = partial(
         Finding, where=host_routes.host, hint=format_ruleset_hint(host_routes.host)
     )
     rules = [
-        (
-            f"rule {number} of {chain} ({kind})",
-            kind,
-            _WanRuleAnalyzer(_NAT_INTERFACE_FIELDS[kind], wan, table).classify_rule(rule, chain),
-        )
+        (table, chain, rule, kind, f"rule {number} of {chain} ({kind})")
         for table, chain in ruleset
         for number, rule in enumerate(table.rules[chain.name], 1)
         for name, value in list_statements(rule)
         if (kind := _classify_iptables_statement(value, table, chain) if name == "xt" else name)
         in _NAT_INTERFACE_FIELDS
     ]
-    if not rules:
-        return (
-            _add_repair(make_finding("there is no NAT rule, so the nodes cannot reach the WAN")),
-        )
-    findings, unknown = [], []
-    for location, kind, wan_only in rules:
+    findings = []
+    unknown = []
+    unrelated = []
+    has_source_nat = False
+    for table, chain, rule, kind, location in rules:
+        fields = _NAT_INTERFACE_FIELDS[kind]
+        is_outbound = fields is not _INPUT_INTERFACE_FIELDS
+        wan_only = _WanRuleAnalyzer(fields, wans, table).classify_rule(rule, chain)
+        if wan_only is not _WanOnly.YES and not (is_outbound and chain.table == _NAT_TABLE):
+            packets = _build_nat_packets(host_routes, cluster, fields)
+            if (
+                _WanRuleAnalyzer(fields, wans, table, packets).classify_rule(rule, chain)
+                is _WanOnly.YES
+            ):
+                unrelated.append(location)
+                continue
+        has_source_nat |= is_outbound
         if wan_only is _WanOnly.NO and kind != _UNKNOWN_IPTABLES_TARGET:
-            is_outbound = _NAT_INTERFACE_FIELDS[kind] is _OUTPUT_INTERFACE_FIELDS
-            condition = f"{'oifname' if is_outbound else 'iifname'} {excerpt(wan)}"
+            condition = f"{'oifname' if is_outbound else 'iifname'} {excerpt(wans[0])}"
             detail = f"without {condition} it would hide the nodes from {cluster.network.ceph}"
             finding = make_finding(f"{location} is not limited to the WAN", details=[detail])
             findings.append(_add_repair(finding))
         elif wan_only is not _WanOnly.YES:
             unknown.append(make_finding(f"{location} cannot be analyzed"))
-    return combine_findings(findings, unknown)
+    if not has_source_nat:
+        message = "there is no NAT rule for the WAN interface, so the nodes cannot reach the WAN"
+        findings.append(_add_repair(make_finding(message)))
+    failures = combine_findings(findings, unknown)
+    if failures or not unrelated:
+        return failures
+    message = "some NAT is not limited to the WAN, but cannot match the nodes' traffic to Ceph"
+    details = [join_abbreviated(unrelated)]
+    return (Finding(message, where=host_routes.host, details=details, level=Level.WARN),)
+
+
+def _build_nat_packets(host_routes: HostRoutes, cluster: Cluster, fields: set[str]) -> list[Packet]:
+    """Return the first packets of the nodes' connections to Ceph, which are all that NAT sees."""
+    ceph = require_ceph(cluster)
+    node_lan = require_inventory_key(cluster.network.node_lan, "network: {node_lan: …}", cluster)
+    inputs = {
+        route.device for route in require_known(host_routes.table) if route.network == node_lan
+    }
+    # Destination NAT comes before routing, when a packet has no output interface yet.
+    outputs = [ceph.gateway_interface] + ([""] if fields & _INPUT_INTERFACE_FIELDS else [])
+    return [
+        Packet(node_lan, require_ceph_network(cluster), input_interface, output_interface, port)
+        for input_interface, output_interface, port in product(
+            inputs, outputs, (*ceph.ports, *OSD_PORTS)
+        )
+    ]
 
 
 def _add_repair(finding: Finding) -> Finding:
@@ -348,27 +412,31 @@ def _add_repair(finding: Finding) -> Finding:
     return Finding(finding, hint=APPLY_GATEWAY_ROLE)
 
 
-def _find_wan_interface(host_routes: HostRoutes, cluster: Cluster) -> str:
-    """Return the interface with the default route, which must not lead to the nodes or Ceph."""
-    table, network = require_known(host_routes.table), cluster.network
+def _find_wan_interfaces(host_routes: HostRoutes, cluster: Cluster) -> list[str]:
+    """Return the interface of the preferred default route, and then those of standby uplinks."""
+    table = require_known(host_routes.table)
+    network = cluster.network
     hint = Diagnose(f"which interface is the WAN? On {host_routes.host}: ip -4 route")
-    devices = {route.device for route in table if route.is_default and route.device}
+    defaults = [route for route in table if route.is_default and route.device]
+    lowest_metric = min((route.metric for route in defaults), default=0)
+    devices = {route.device for route in defaults if route.metric == lowest_metric}
     if len(devices) != 1:
-        message = f"{len(devices)} interfaces have a default route"
+        message = f"{len(devices)} interfaces have a default route with the lowest metric"
         raise InconclusiveError(
             Finding(message, where=host_routes.host, expected="must be 1", hint=hint)
         )
     (wan,) = devices
-    wan_networks: set[object] = {route.network for route in table if route.device == wan}
-    if wan == require_ceph(cluster).gateway_interface:
-        wan_networks.add(network.ceph)
-    if internal := ", ".join(
-        str(subnet) for subnet in (network.node_lan, network.ceph) if subnet in wan_networks
-    ):
+    internal: dict[str, object] = {
+        route.device: route.network
+        for route in table
+        if route.network in {network.node_lan, network.ceph}
+    }
+    internal[require_ceph(cluster).gateway_interface] = network.ceph
+    if wan in internal:
         # NAT on this interface would hide the nodes from networks that must see their addresses.
-        message = f"the default route uses {sanitize(wan, 40)}, which leads to {internal}"
+        message = f"the default route uses {sanitize(wan, 40)}, which leads to {internal[wan]}"
         raise InconclusiveError(Finding(message, where=host_routes.host, hint=hint))
-    return wan
+    return [wan, *(route.device for route in defaults if route.device not in {wan, *internal})]
 
 
 def _classify_iptables_statement(value: Any, table: Table, chain: Chain) -> str:
@@ -391,16 +459,22 @@ def _classify_iptables_statement(value: Any, table: Table, chain: Chain) -> str:
 
 
 class _WanRuleAnalyzer(NamedTuple):
-    """An analysis of whether a table's rules match only if one of `fields` names the WAN."""
+    """An analysis of whether a table's rules match only if one of `fields` names the WAN.
+
+    With `ceph_packets`, a rule that matches none of those packets counts as limited too.
+    """
 
     fields: set[str]
-    wan: str
+    wans: Sequence[str]
     table: Table
+    ceph_packets: Sequence[Packet] = ()
 
     def classify_rule(
         self, rule: Rule, chain: Chain, visited: frozenset[Chain] = frozenset()
     ) -> _WanOnly:
         """Return whether the rule, or every rule that leads to it, is limited to the WAN."""
+        if self.ceph_packets and not self._may_match_ceph(rule, chain):
+            return _WanOnly.YES
         direct = max(
             (self._classify_match(statement.get("match")) for statement in rule),
             default=_WanOnly.NO,
@@ -417,6 +491,17 @@ class _WanRuleAnalyzer(NamedTuple):
             callers.append(direct)
         # A chain that no rule jumps to cannot translate any address.
         return min(callers, default=_WanOnly.YES)
+
+    def _may_match_ceph(self, rule: Rule, chain: Chain) -> bool:
+        """Return whether the rule may apply to a packet that is forwarded to Ceph."""
+        matches = [value for name, value in list_statements(rule) if name == "match"]
+        return chain.hook not in {"input", "output"} and any(
+            all(
+                evaluate_match(match, packet, self.table) is not MatchResult.NONE
+                for match in matches
+            )
+            for packet in self.ceph_packets
+        )
 
     def _classify_jumps(self, rule: Rule, chain: Chain) -> Iterator[_WanOnly]:
         """Yield, for each jump from the rule to the chain, whether it is limited to the WAN."""
@@ -452,7 +537,7 @@ class _WanRuleAnalyzer(NamedTuple):
             return _WanOnly.NO
         if not all(isinstance(value, str) for value in values):
             return _WanOnly.UNCLEAR
-        return _WanOnly.YES if set(values) == {self.wan} else _WanOnly.NO
+        return _WanOnly.YES if values and set(values) <= set(self.wans) else _WanOnly.NO
 
 
 def _jumps_to(verdict: Any, chain: Chain) -> bool:

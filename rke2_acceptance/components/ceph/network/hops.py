@@ -7,7 +7,7 @@ from functools import partial
 from re import Pattern
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.cluster.queries.results import (
@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, Interface, NoRoute
 from rke2_acceptance.components.ceph.problems import (
@@ -67,6 +68,7 @@ class Trace(NamedTuple):
     monitor: IPv4Address
     hops: tuple[Hop, ...] | Unknown
     tool: str = "traceroute"
+    has_tool: bool = True
 
 
 class Traceroutes(Observer):
@@ -96,6 +98,7 @@ class Traceroutes(Observer):
             monitor,
             value_or_unknown(lambda: _parse_trace_result(result, parse_tracepath)),
             "tracepath",
+            has_tool=not _is_tool_unusable(result),
         )
 
 
@@ -180,30 +183,44 @@ def check_traces_use_gateway(
 
     The next hop of the node's route and hop 1 must be addresses of the gateway. They may differ,
     because Linux replies from an interface's primary address. Hop 2 must be the monitor.
+
+    The runbook traces from one server. If a server could trace, a node without a tool therefore
+    gets only a warning, and its route is still checked.
     """
     gateway_addresses = {address for interface in interfaces for address in interface.addresses}
     routes_by_host = {routes.host: routes for routes in node_routes}
+    servers = {node.name for node in cluster.control_planes}
+    needs_tool = not any(trace.has_tool and trace.node in servers for trace in traces)
     problems = [
         (
             trace.node,
             trace.monitor,
-            _check_trace(trace, routes_by_host[trace.node], gateway_addresses),
+            _check_trace(
+                trace, routes_by_host[trace.node], gateway_addresses, needs_tool=needs_tool
+            ),
         )
         for trace in traces
     ]
-    return collect_node_monitor_findings(problems, cluster)
+    findings = collect_node_monitor_findings(problems, cluster)
+    if untraced := sorted({trace.node for trace in traces if not trace.has_tool}):
+        message = (
+            f"only the route was checked on {join_abbreviated(untraced)}, where there is no "
+            "usable traceroute or tracepath"
+        )
+        return (*findings, Finding(message, level=Level.WARN))
+    return findings
 
 
 def _check_trace(
-    trace: Trace, host_routes: HostRoutes, gateway_addresses: set[IPv4Address]
+    trace: Trace, host_routes: HostRoutes, gateway_addresses: set[IPv4Address], *, needs_tool: bool
 ) -> Problems:
     """Yield a problem unless one trace and the node's route both go through the gateway."""
     monitor, route = trace.monitor, host_routes.lookups.get(trace.monitor)
     if isinstance(route, NoRoute):
         yield Finding(f"no route to {monitor}: {route.reason}", may_be_effect=True)
-    elif isinstance(trace.hops, Unknown):
+    elif isinstance(trace.hops, Unknown) and (trace.has_tool or needs_tool):
         yield trace.hops
-    elif not any(hop.addresses for hop in trace.hops):
+    elif isinstance(trace.hops, tuple) and not any(hop.addresses for hop in trace.hops):
         yield Finding(f"no hop replies on the path to {monitor}", may_be_effect=True)
     elif isinstance(route, Unknown):
         yield route
@@ -212,9 +229,10 @@ def _check_trace(
     else:
         if route.gateway not in gateway_addresses:
             yield f"the route to {monitor} goes through {route.gateway}, not through the gateway"
-        yield from _check_gateway_then_monitor(
-            trace.hops, set(map(str, gateway_addresses)), str(monitor)
-        )
+        if isinstance(trace.hops, tuple):
+            yield from _check_gateway_then_monitor(
+                trace.hops, set(map(str, gateway_addresses)), str(monitor)
+            )
 
 
 def _check_gateway_then_monitor(

@@ -177,6 +177,8 @@ def get_field_name(expression: Any) -> str:
             return str(key)
         case {"ct": {"key": key}} if len(expression) == 1:
             return f"ct {key}"
+        case {"fib": {"result": "type", "flags": ["daddr"] | "daddr"}} if len(expression) == 1:
+            return "fib daddr type"
     return ""
 
 
@@ -256,6 +258,7 @@ def match_field(expression: Any, operand: Any, packet: Packet, table: Table) -> 
         **dict.fromkeys(("oifname", "oif"), (packet.output_interface,)),
         "nfproto": ("ipv4",),
         "version": ("4",),
+        "fib daddr type": ("unicast",),
         "protocol": ("tcp", "ip", "6"),
         "l4proto": ("tcp", "6"),
         "tcp sport" if packet.is_reply else "tcp dport": (str(packet.port),),

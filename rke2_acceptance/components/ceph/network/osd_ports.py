@@ -21,7 +21,11 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_gateway,
     require_ipv4_address,
 )
-from rke2_acceptance.components.ceph.network.firewall import PacketVerdict, evaluate_connection
+from rke2_acceptance.components.ceph.network.firewall import (
+    OSD_PORTS,
+    PacketVerdict,
+    evaluate_connection,
+)
 from rke2_acceptance.components.ceph.network.nftables import Packet
 from rke2_acceptance.components.ceph.network.routes import find_lan_interface
 
@@ -32,8 +36,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.ceph.network.nftables import Ruleset
     from rke2_acceptance.components.ceph.network.routes import Interface
 
-_OSD_PORTS: Final = range(6800, 7301)
-_PORTS_TEXT: Final = f"{_OSD_PORTS[0]} to {_OSD_PORTS[-1]}"
+_PORTS_TEXT: Final = f"{OSD_PORTS[0]} to {OSD_PORTS[-1]}"
 
 
 def check_osd_ports_forwarded(
@@ -90,11 +93,11 @@ def _choose_samples(ruleset: Ruleset, cluster: Cluster) -> tuple[list[int], list
     """
     text = repr([(table.rules, table.sets, table.maps) for table in ruleset.tables.values()])
     numbers = {int(number) for number in re.findall(r"\b\d{4}\b", text)}
-    ports = {_OSD_PORTS[0], *numbers, *(number + 1 for number in numbers)}
+    ports = {OSD_PORTS[0], *numbers, *(number + 1 for number in numbers)}
     network = require_ceph_network(cluster)
     addresses = {network[0], network[-1], *require_ceph(cluster).monitors}
     for address in re.findall(r"\b\d+\.\d+\.\d+\.\d+\b", text):
         with suppress(ValueError):
             addresses.add(IPv4Address(address))
     hosts = [IPv4Network(address) for address in sorted(addresses) if address in network]
-    return sorted(ports.intersection(_OSD_PORTS)), hosts
+    return sorted(ports.intersection(OSD_PORTS)), hosts

@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
@@ -26,7 +27,6 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.repairs import Effect
-from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
     list_node_monitor_pairs,
     require_ceph,
@@ -329,35 +329,33 @@ def parse_drop_counter(text: str) -> int:
 def check_no_rp_filter_drops(
     drops: RpFilterDrops, settings: RpFilterSettings, cluster: Cluster
 ) -> Findings:
-    """Return a finding if the reverse-path filter dropped packets during the pings.
+    """Return a failure if the reverse-path filter dropped packets while pings were lost.
+
+    The counter covers the whole host, so drops without a lost ping are only a warning.
 
     Raises:
-        InconclusiveError: the drops are of unrelated traffic, a node's pings got no reply, the
-            counter went down, or a setting is unknown.
+        InconclusiveError: a node's pings got no reply, the counter went down, or the setting of
+            the Ceph interface is unknown.
     """
     name = require_gateway(cluster).name
     make_finding = partial(Finding, where=name)
-    increase, idle_drops = drops.after - drops.before, drops.idle_drops or 0
+    increase = drops.after - drops.before
+    warnings = []
     if increase > 0:
         message = f"the reverse-path filter dropped {increase} packets during the pings"
-        details = [f"{idle_drops} in an equally long period without pings"]
-        lost = any(
-            isinstance(ping, Unknown) or ping.received < ping.sent for *_, ping in drops.pings
-        )
-        if idle_drops < increase or lost or not drops.pings:
-            hint: str = Diagnose("check the return route on the Ceph side (F1.b)")
+        details = [f"{drops.idle_drops or 0} in an equally long period without pings"]
+        if any(
+            isinstance(ping, PingResult) and ping.received < ping.sent for *_, ping in drops.pings
+        ):
+            hint = Diagnose("check the return route on the Ceph side (F1.b)")
             return (make_finding(message, expected="must be 0", details=details, hint=hint),)
         details.append("every ping got a reply, so the drops are of other traffic")
-        hint = Fix(f"to log their source, on {name}: sudo sysctl net.ipv4.conf.all.log_martians=1")
-        raise InconclusiveError(make_finding(message, details=details, hint=hint))
-    unknown = [
-        make_finding(
-            f"{name} has no rp_filter setting for {interface}",
-            hint=Diagnose(f"on {name}: ip -br link"),
-        )
-        for interface in _get_forwarding_interfaces(cluster)
-        if settings.get_effective_value(interface) is None
-    ]
+        warnings.append(make_finding(message, details=details, level=Level.WARN))
+    unknown = []
+    interface = require_ceph(cluster).gateway_interface
+    if settings.get_effective_value(interface) is None:
+        message = f"{name} has no rp_filter setting for {interface}"
+        unknown.append(make_finding(message, hint=Diagnose(f"on {name}: ip -br link")))
     if increase < 0:
         unknown.append(
             make_finding(
@@ -379,7 +377,7 @@ def check_no_rp_filter_drops(
                 may_be_effect=True,
             )
         )
-    return combine_findings((), unknown)
+    return (*combine_findings((), unknown), *warnings)
 
 
 def summarize_rp_filter(

@@ -6,7 +6,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, reword
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Level,
+    combine_findings,
+    reword,
+)
 from rke2_acceptance.cluster.queries.host.iproute import Route, parse_links, parse_next_hops
 from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -26,7 +33,7 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_gateway,
     require_ipv4_address,
 )
-from rke2_acceptance.components.ceph.network.ceph_routing import ADDRESS_VARIABLE, RoutingConfig
+from rke2_acceptance.components.ceph.network.gateway_variables import ADDRESS_VARIABLE
 from rke2_acceptance.components.ceph.problems import (
     APPLY_GATEWAY_ROLE,
     Problems,
@@ -38,11 +45,12 @@ from rke2_acceptance.components.preconditions.group_variables import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
     from ipaddress import IPv4Address, IPv4Network
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Gateway
     from rke2_acceptance.cluster.queries.requests import Result
+    from rke2_acceptance.components.ceph.network.ceph_routing import RoutingConfig
 
 _NO_ROUTE_ERRORS: Final = ("Network is unreachable", "No route to host", "Invalid argument")
 
@@ -184,14 +192,17 @@ def check_gateway_routes(
         host_routes, require_ceph_network(cluster), ceph_device, source
     )
     for monitor in ceph.monitors:
-        problems += _check_direct_route(host_routes, monitor, ceph_device, source)
+        problems += _check_direct_route(
+            host_routes, monitor, ceph_device, [source] if source else []
+        )
+    lan_addresses = next(item.addresses for item in interfaces if item.name == lan_device)
     for node in cluster.nodes:
         address = require_ipv4_address(node, cluster)
         # With a cause of its own, one node's route is not blamed for the failures of other nodes.
         cause = f"the gateway has no direct route to {node.name}"
         problems += [
             problem if isinstance(problem, Unknown) else Finding(problem, cause=cause)
-            for problem in _check_direct_route(host_routes, address, lan_device, gateway.address)
+            for problem in _check_direct_route(host_routes, address, lan_device, lan_addresses)
         ]
     hint = reword(
         APPLY_GATEWAY_ROLE, f"Check that the gateway's links are up. {APPLY_GATEWAY_ROLE}"
@@ -222,16 +233,20 @@ def _check_connected_route(
 
 
 def _check_direct_route(
-    host_routes: HostRoutes, target: IPv4Address, device: str, source: IPv4Address | None
+    host_routes: HostRoutes, target: IPv4Address, device: str, sources: Collection[IPv4Address]
 ) -> Problems:
-    """Yield a problem unless the target is reached directly, by that device and source."""
+    """Yield a problem unless the target is reached directly, by that device and any such source."""
     route = host_routes.lookups.get(target, NoRoute("not queried"))
     if isinstance(route, Unknown):
         yield route
     elif isinstance(route, NoRoute):
         yield f"no route to {target}: {route.reason}"
-    elif not route.is_connected or route.device != device or source not in {None, route.source}:
-        expected = f"must be dev {device}" + (f" src {source}" if source else "")
+    elif (
+        not route.is_connected
+        or route.device != device
+        or (sources and route.source not in sources)
+    ):
+        expected = f"must be dev {device}" + " or".join(f" src {source}" for source in sources)
         yield Finding(f"wrong route to {target}", expected=expected, details=[str(route)])
 
 
@@ -245,28 +260,13 @@ def check_no_ceph_network_overlap(
 
     A node that does not route to the monitors through the gateway is reported too.
     """
-    network, ceph_device = require_ceph_network(cluster), require_ceph(cluster).gateway_interface
     gateway_addresses = {address for interface in interfaces for address in interface.addresses}
-    problems: list[str | Unknown] = [*check_network_settings_consistent(cluster)]
+    # The warnings about the inventory belong to gate 0.7.
+    problems: list[str | Unknown] = [
+        *combine_findings(check_network_settings_consistent(cluster), ())
+    ]
     for host_routes in (*node_routes, gateway_routes):
-        if isinstance(host_routes.table, Unknown):
-            problems.append(host_routes.table)
-            continue
-        problems += [
-            _build_route_finding(host_routes.host, f"has a route that overlaps {network}", route)
-            for route in host_routes.table
-            if not route.is_default
-            and route.network.overlaps(network)
-            # F1 itself creates the routes through the gateway and on its Ceph interface.
-            and not (
-                route.network.prefixlen >= network.prefixlen and route.gateway in gateway_addresses
-            )
-            and not (
-                host_routes is gateway_routes
-                and route.network == network
-                and route.device == ceph_device
-            )
-        ]
+        problems += _check_overlapping_routes(host_routes, gateway_addresses, cluster)
     for host, _, lookups in node_routes:
         for monitor, lookup in lookups.items():
             if isinstance(lookup, Unknown):
@@ -282,6 +282,41 @@ def check_no_ceph_network_overlap(
                     )
                 )
     return collect_findings(problems)
+
+
+def _check_overlapping_routes(
+    host_routes: HostRoutes, gateway_addresses: Collection[IPv4Address], cluster: Cluster
+) -> Problems:
+    """Yield a problem for each route that claims a part of the Ceph network for another path."""
+    if isinstance(host_routes.table, Unknown):
+        yield host_routes.table
+        return
+    network = require_ceph_network(cluster)
+    ceph_device = require_ceph(cluster).gateway_interface
+    is_gateway = host_routes.host == require_gateway(cluster).name
+    routes = [
+        route
+        for route in host_routes.table
+        if not route.is_default and route.network.overlaps(network)
+    ]
+    # F1 itself gives the gateway a route to exactly this network.
+    has_exact_route = is_gateway or any(route.network == network for route in routes)
+    for route in routes:
+        is_ceph_link = is_gateway and route.network == network and route.device == ceph_device
+        if is_ceph_link or route.gateway in gateway_addresses:
+            continue
+        # A wider network on a link is a real overlap, because it may have hosts in Ceph's range.
+        if (
+            has_exact_route
+            and route.network.prefixlen < network.prefixlen
+            and not route.is_connected
+        ):
+            message = f"a wider route covers {network}, and applies whenever Ceph's route is absent"
+            yield Finding(message, where=host_routes.host, details=[str(route)], level=Level.WARN)
+        else:
+            yield _build_route_finding(
+                host_routes.host, f"has a route that overlaps {network}", route
+            )
 
 
 def _build_route_finding(host: str, observed: str, detail: object) -> Finding:

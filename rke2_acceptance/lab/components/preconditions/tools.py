@@ -156,8 +156,10 @@ def _generate_output_lines(
         case ["ls-tree", "-r", "--name-only", revision, "--", *directories]:
             files = _list_commits(world, repository, revision)[-1].files
             yield from sorted(path for path in files if path.startswith(tuple(directories)))
-        case ["grep", "-h", "-e", pattern, revision, "--", checkouts.GROUP_VARS_PATH]:
-            yield from _list_commits(world, repository, revision)[-1].grep(pattern)
+        case ["grep", "--no-color", "-l", "-e", text, revision, "--", *directories]:
+            files = _list_commits(world, repository, revision)[-1].files
+            paths = sorted(path for path in files if path.startswith(tuple(directories)))
+            yield from (f"{revision}:{path}" for path in paths if text.encode() in files[path])
         case ["log", "-1", log_format, option, revision, *_] if option.startswith("-G"):
             commits = _list_commits(world, repository, revision)
             # The lab never reverts a line, so the first commit that has it is its last change.

@@ -24,6 +24,10 @@ F0_GATES: tuple[Gate, ...] = (
             "the gate therefore checks the saved plan (-out) as JSON"
         ),
         requires=frozenset({Part.PROXMOX}),
+        extra_demands=(
+            "The plan must be saved and complete, and change nothing else on the gateway, because "
+            "all of the nodes' outbound traffic depends on that VM."
+        ),
     ),
     Gate(
         id="F0.apply",
@@ -35,6 +39,10 @@ F0_GATES: tuple[Gate, ...] = (
         attested=True,
         depends_on=("F0.plan",),
         requires=frozenset({Part.PROXMOX}),
+        extra_demands=(
+            "The attestation must quote the plan's SHA-256, so that no unchecked plan is signed "
+            "off."
+        ),
     ),
 )
 
@@ -64,6 +72,10 @@ F1_GATES: tuple[Gate, ...] = (
             "a named person attests it; once the interface is up, the address is also probed "
             "with the arping of iputils or busybox"
         ),
+        extra_demands=(
+            "The attestation must name one address, and the gateway needs arping to probe it, "
+            "because a duplicate address disrupts the Ceph network."
+        ),
     ),
     Gate(
         id="F1.b",
@@ -79,13 +91,17 @@ F1_GATES: tuple[Gate, ...] = (
         id="F1.nat",
         short_title="the gateway does NAT towards the WAN only",
         phase=Phase.F,
-        title="every NAT rule on the gateway is limited to its WAN interface",
+        title="the gateway does NAT on its WAN interface, and never for the nodes' traffic to Ceph",
         section=f"{_PRECONDITIONS_SECTION} (c)",
         stop=_STOP_F1,
         queries=("rulesets.on_gateway", "routes.on_gateway", "ceph_routing.config"),
         deviation=(
             "all tables are read at once as JSON, because a rule in another table could also "
             "masquerade the nodes"
+        ),
+        extra_demands=(
+            "No other table may translate the nodes' traffic to Ceph, because that would hide "
+            "their addresses too."
         ),
     ),
     Gate(
@@ -103,6 +119,10 @@ F1_GATES: tuple[Gate, ...] = (
             "routes.interfaces",
             "ceph_routing.config",
         ),
+        extra_demands=(
+            "The nodes' next hop must be the gateway itself, because replies would bypass another "
+            "router."
+        ),
     ),
     Gate(
         id="F1.c",
@@ -117,12 +137,13 @@ F1_GATES: tuple[Gate, ...] = (
             "all tables are read at once as JSON, because `list chain` does not print the "
             "contents of sets; the OSDs' ports 6800 to 7300 are evaluated too"
         ),
+        extra_demands=("Some OSD ports must be forwarded, because otherwise every volume hangs."),
     ),
     Gate(
         id="F1.d",
-        short_title="the gateway's reverse-path filter drops nothing",
+        short_title="the gateway's reverse-path filter drops no ping",
         phase=Phase.F,
-        title="the gateway's reverse-path filter drops nothing while the nodes ping the monitors",
+        title="the gateway's reverse-path filter drops none of the nodes' pings to the monitors",
         section=f"{_PRECONDITIONS_SECTION} (d)",
         stop=_STOP_F1,
         queries=("ceph_routing.config", "kernels.settings", "kernels.drops"),
@@ -147,6 +168,10 @@ F1_GATES: tuple[Gate, ...] = (
         deviation=(
             "every node probes every monitor, because a probe of the gateway's address would "
             "not cross VLAN 2"
+        ),
+        extra_demands=(
+            "Larger packets must be rejected with an error, because silent drops make connections "
+            "hang."
         ),
     ),
     Gate(

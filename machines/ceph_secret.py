@@ -9,11 +9,11 @@ from machines import cluster
 
 NAME: Final = "csi-rbd-secret"
 NAMESPACE: Final = "kube-system"
-CEPH_USER_KEY: Final = "planted-key-of-the-ceph-user"
-"""A fake key. The lab searches the reports for it to detect leaks."""
+CEPH_USER_KEY: Final = "AQD_planted__BAA_key_of_the_ceph_user_=="
+"""A fake key that Ceph can decode. The lab searches the reports for it to detect leaks."""
 
 
-def recreate_ceph_secret() -> None:
+def recreate_ceph_secret(key: str = CEPH_USER_KEY) -> None:
     """Delete the Secret and create it again through the first server's API server.
 
     Raises:
@@ -25,6 +25,6 @@ def recreate_ceph_secret() -> None:
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {"name": NAME, "namespace": NAMESPACE},
-        "stringData": {"userID": "kubernetes", "userKey": CEPH_USER_KEY},
+        "stringData": {"userID": "kubernetes", "userKey": key},
     }
     cluster.kubectl("create", "--filename=-", stdin=json.dumps(secret))

@@ -150,3 +150,17 @@ def test_a_missing_or_unready_csi_pod_fails(world, change, message):
     run_gate(world, "F2.pods").expect("PASS")
     change(world)
     run_gate(world, "F2.pods").expect("FAIL", message, "next: ")
+
+
+@pytest.mark.thorough
+def test_the_csi_node_plugin_may_have_another_name(world):
+    for number, node in enumerate((WORKER, *WORKERS)):
+        labels = {"app": "ceph-csi-rbd", "component": "mounter" if number else "provisioner"}
+        kind = "DaemonSet" if number else "ReplicaSet"
+        pod = pod_object(f"csi-{number}", node, labels)
+        owner = {"apiVersion": "apps/v1", "kind": kind, "name": "csi", "uid": "1"}
+        pod["metadata"]["ownerReferences"] = [owner]
+        world.pods.append(pod)
+    run_gate(world, "F2.pods").expect("PASS")
+    world.remove("csi-1")
+    run_gate(world, "F2.pods").expect("FAIL", f"no pod on {WORKER}")

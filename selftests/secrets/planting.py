@@ -92,7 +92,7 @@ class Planted:
         self.values |= {
             "the join token": seed.derive_hex("token", digits=32),
             "the admin's key": "".join(key.splitlines()[1:-1]),
-            "the Ceph key": "AQD_lab_only_not_a_key_at_all_==",
+            "the Ceph key": "AQD_lab_only_BAA_not_a_real_key_at_all==",
             "the repository's credential": "lab-only-no-token-at-all",
             "the password of Argo CD": "lab-only-no-password",
         }

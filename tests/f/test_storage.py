@@ -16,15 +16,20 @@ from rke2_acceptance.api import (
     require_no_findings,
 )
 from rke2_acceptance.cluster.queries.gate_warnings import require_only_warnings
+from rke2_acceptance.cluster.queries.results import require_known, value_or_unknown
 from rke2_acceptance.components.ceph.csi.settings import (
     check_ceph_fits_settings,
     check_csi_config_complete,
     check_csi_monitors_match,
     check_dedicated_ceph_user,
+    list_config_warnings,
+    list_key_warnings,
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
 )
-from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
+from rke2_acceptance.components.preconditions.checkouts import (
+    check_checkout_on_clean_main,
+)
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,
     get_ceph_secret_ref,
@@ -61,7 +66,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.components.ceph.csi.settings import CephSettings
-    from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
@@ -117,28 +121,32 @@ def test_the_driver_may_be_installed_with_what_there_is(
     ceph_settings: CephSettings,
     statement: Statement,
     record: Record,
-    checkouts: Checkouts,
     recorded_facts: History,
 ) -> None:
     """Runbook F2: placeholders replaced by reviewed PR; dedicated user, never admin, and pool.
 
     STOP: the playbook fails early on placeholders or a missing secret, by design.
     """
-    config = ceph_settings.committed_config()
+    newest = ceph_settings.newest_config()
+    config = newest.config
+    user = value_or_unknown(ceph_settings.user.refresh)
     cluster = ceph_settings.cluster
     record("files", summarize_cluster_ids(config))
+    record("read on", newest.host)
     findings = check_all(
-        lambda: check_csi_config_complete(config),
-        lambda: check_dedicated_ceph_user(ceph_settings.user.refresh()),
+        lambda: check_csi_config_complete(config, newest.host),
+        lambda: check_dedicated_ceph_user(require_known(user)),
+        lambda: newest.findings,
     )
-    require_no_findings(findings)
+    require_only_warnings(record, findings or newest.findings)
     histories = [recorded_facts("F1.3300"), recorded_facts("F1.6789")]
     tested_monitors = [history[-1].get("monitors") if history else None for history in histories]
     monitor_findings = check_csi_monitors_match(config, cluster, tested_monitors)
     require_no_findings(monitor_findings)
-    require_no_findings(check_checkout_on_clean_main(checkouts.infrastructure().checkout, cluster))
+    require_no_findings(check_checkout_on_clean_main(require_known(newest.checkout), cluster))
     ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)
-    require_only_warnings(record, (*ceph_findings, *monitor_findings))
+    warnings = (*list_config_warnings(config), *list_key_warnings(require_known(user)))
+    require_only_warnings(record, (*ceph_findings, *newest.findings, *monitor_findings, *warnings))
     require_attested_fsid_and_pool(statement(), config, cluster)
 
 
@@ -163,8 +171,8 @@ def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) 
     record_pod_nodes(record, "pods", pods)
     assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
     components = [pod.metadata.labels.get("component") for pod in pods]
-    plugins = [pod for pod in pods if pod.metadata.labels.get("component") == "nodeplugin"]
-    others = [pod for pod in pods if pod.metadata.labels.get("component") != "nodeplugin"]
+    plugins = [pod for pod in pods if _is_node_plugin(pod)]
+    others = [pod for pod in pods if not _is_node_plugin(pod)]
     assert plugins, "no CSI pod has the label component=nodeplugin"
     check_softly(assert_pods_ready, others, "Ceph CSI")
     check_softly(assert_pods_ready, plugins, "CSI node plugin")
@@ -231,6 +239,12 @@ def test_the_storage_class_is_as_designed(
         assert fsid, "there is no clusterID, expected Ceph's fsid"
         assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"
     record("observed", _describe_storage_class(ceph.storage_class, settings))
+
+
+def _is_node_plugin(pod: Any) -> bool:
+    """Return whether a CSI pod is a node plugin, whose label the chart's values can change."""
+    owners = [owner.kind for owner in pod.metadata.owner_references or ()]
+    return "DaemonSet" in owners or pod.metadata.labels.get("component") == "nodeplugin"
 
 
 def _describe_storage_class(name: str, settings: Mapping[str, object]) -> str:

@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Level
+from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.cluster.queries.host.tcp import Ports
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.query import Uncached, or_unknown
@@ -79,6 +80,19 @@ class _OsdDump(JsonModel, frozen=True):
     flags: str = ""
 
 
+class _GroupState(JsonModel, frozen=True, rename=None):
+    state_name: str
+    count: int
+
+
+class _GroupMap(JsonModel, frozen=True, rename=None):
+    pgs_by_state: tuple[_GroupState, ...]
+
+
+class _Status(JsonModel, frozen=True):
+    pgmap: _GroupMap
+
+
 class OsdMap(NamedTuple):
     """What `ceph osd dump` says about the cluster."""
 
@@ -103,6 +117,7 @@ class CephCluster(NamedTuple):
     monitors: tuple[tuple[str, int], ...]  # each address and port
     osd_map: OsdMap
     closed_ports: Mapping[str, Mapping[str, TcpResult] | Unknown]  # by node and `address/port`
+    placement_groups: Mapping[str, int] | Unknown  # how many there are in each state
 
 
 class NoAccess(NamedTuple):
@@ -120,12 +135,12 @@ def query_ceph_cluster(observer: Observer) -> Query[CephCluster | NoAccess]:
     host, ceph = client
     # Otherwise `ceph` would go on for five minutes after the suite has stopped waiting for it.
     options = f"--format json --connect-timeout {math.ceil(cluster.limits.command) + 1}"
-    results = yield [
-        observer.command_on(host, f"{ceph} {kind} dump {options}") for kind in ("mon", "osd")
+    monitor_dump, osd_dump, status = yield [
+        observer.command_on(host, f"{ceph} {subcommand} {options}")
+        for subcommand in ("mon dump", "osd dump", "status")
     ]
-    if refusal := observer.or_placeholder(lambda: _find_refusal(results), None):
+    if refusal := observer.or_placeholder(lambda: _find_refusal([monitor_dump, osd_dump]), None):
         return refusal
-    monitor_dump, osd_dump = results
     osd_map = observer.or_placeholder(
         lambda: parse_stdout(require_success(osd_dump), parse_osd_dump), None
     )
@@ -137,7 +152,8 @@ def query_ceph_cluster(observer: Observer) -> Query[CephCluster | NoAccess]:
     }
     monitors = parse_stdout(require_success(monitor_dump), parse_monitor_dump)
     assert osd_map is not None  # Only a dry run has none, and it has no results to parse.
-    return CephCluster(monitors, osd_map, closed_ports)
+    placement_groups = parse_or_unknown(status, parse_placement_groups)
+    return CephCluster(monitors, osd_map, closed_ports, placement_groups)
 
 
 def _find_refusal(results: Iterable[Result]) -> NoAccess | None:
@@ -180,6 +196,14 @@ def parse_osd_dump(text: str) -> OsdMap:
     return OsdMap(dump.fsid, dump.flags.split(","), pools, osds_up, dict(ports))
 
 
+def parse_placement_groups(text: str) -> dict[str, int]:
+    """Return the number of placement groups in each state, from `ceph status --format json`."""
+    states = as_json(_Status)(text).pgmap.pgs_by_state
+    if not states:
+        raise ParseError("it lists no placement group")
+    return {state.state_name: state.count for state in states}
+
+
 def _list_endpoints(daemon: _Daemon) -> list[tuple[str, int]]:
     """Return a daemon's public addresses and ports. With both IP versions, return only IPv4."""
     endpoints = []
@@ -212,6 +236,14 @@ def check_pool_usable(
         return
     settings = pools[pool]
     all_flags = {*ceph.osd_map.flags, *settings.flags_names.split(",")}
+    if "full_quota" in all_flags:
+        # Ceph sets `full` together with this flag.
+        all_flags.discard("full")
+        yield Finding(
+            f"the pool {excerpt(pool)} has reached its quota, so volumes would hang",
+            diagnose=["on a Ceph host: ceph df detail"],
+            fix=["have Ceph's administrator raise the pool's quota"],
+        )
     if flags := sorted(all_flags & _BLOCKING_FLAGS):
         yield Finding(
             f"the pool {excerpt(pool)} is full or paused",
@@ -237,6 +269,31 @@ def check_pool_usable(
         yield Finding(
             f"the erasure-coded data pool {excerpt(pool)} does not allow overwrites",
             hint=Fix("have Ceph's administrator set `allow_ec_overwrites` for it, which RBD needs"),
+        )
+
+
+def check_placement_groups_active(ceph: CephCluster) -> Iterator[Finding]:
+    """Yield a warning if placement groups serve no requests, or if their state is not known.
+
+    It is not a failure, because a read-only user cannot list the groups of one pool.
+    """
+    groups = ceph.placement_groups
+    if isinstance(groups, Unknown):
+        reason = Finding(groups.reason).observed
+        yield Finding(f"Ceph's placement groups were not checked: {reason}", level=Level.WARN)
+        return
+    inactive = {
+        state: count
+        for state, count in groups.items()
+        if "active" not in state.split("+") or "stale" in state.split("+")
+    }
+    if inactive:
+        states = excerpt(", ".join(inactive))
+        yield Finding(
+            "Ceph has inactive placement groups, so volumes would hang if they are in this pool",
+            details=[f"{sum(inactive.values())} of {sum(groups.values())}: {states}"],
+            hint=Diagnose("on a Ceph host: ceph pg dump_stuck inactive stale"),
+            level=Level.WARN,
         )
 
 

@@ -1,4 +1,4 @@
-"""Parses a YAML file on a node as Go programs do, with errors that never quote it.
+"""Parses a YAML file as Go programs do, with errors that never quote it.
 
 Go's parser is a port of libyaml, so the syntax is libyaml's. PyYAML's later stages are not used,
 because they drop repeated keys, refuse repeated anchors, and convert scalars by other rules.
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 YamlValue: TypeAlias = "str | list[YamlValue] | YamlMapping"
 
+_MERGE_KEY: Final = "<<"
 _MAX_DEPTH: Final = 64
 _MAX_EXPANDED_LENGTH: Final = 1024 * 1024
 _CONSTANTS: Final = {
@@ -35,11 +36,21 @@ _CONSTANTS: Final = {
     for word in words.split()
     for spelling in (word, word.title(), word.upper())
 }
+_NON_STRING_TAGS: Final = {f"tag:yaml.org,2002:{name}" for name in ("bool", "int", "float", "null")}
 _FLOAT: Final = re.compile(r"[-+]?(\.[0-9]++|[0-9]++(\.[0-9]*+)?)([eE][-+]?[0-9]++)?")
 
 
 class InvalidFileError(InconclusiveError):
     """A file that RKE2 needs at its start is not valid, so its settings are not known."""
+
+    line: int = 1
+
+
+class YamlScalar(str):  # noqa: SLOT000
+    """A scalar as Go prints it, with its line, and whether it becomes a string in JSON."""
+
+    line: int
+    is_string: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +63,21 @@ class YamlMapping:
         """Return the key's last value if that is a scalar, or else an empty string."""
         value = dict(self.entries).get(key)
         return value if isinstance(value, str) else ""
+
+    def resolve(self) -> dict[str, YamlValue]:
+        """Return the last value of each key. As in Go, a merge (`<<`) overrides earlier keys."""
+        values: dict[str, YamlValue] = {}
+        pending = self.entries[::-1]
+        while pending:
+            key, value = pending.pop()
+            if key != _MERGE_KEY:
+                values[key] = value
+            elif isinstance(value, YamlMapping):
+                pending += reversed(value.entries)
+            elif isinstance(value, list):
+                # The first mapping of a list takes precedence, so it is applied last.
+                pending += [(key, item) for item in value]
+        return values
 
     def walk(self) -> Iterator[YamlMapping]:
         """Yield this mapping and the mappings among its values, at any depth."""
@@ -70,8 +96,24 @@ def parse_yaml_file(file: PrivateFile) -> YamlMapping:
         InvalidFileError: The document is neither a valid mapping nor empty.
         InconclusiveError: It exceeds a limit.
     """
+    return next(_read_documents(file, _Composer), YamlMapping())
+
+
+@without_traceback
+def parse_yaml_documents(file: PrivateFile) -> list[YamlMapping]:
+    """Parse all documents of a file for Helm or kubectl. Each scalar is a `YamlScalar`.
+
+    Raises:
+        InvalidFileError: A document is neither a valid mapping nor empty.
+        InconclusiveError: The file exceeds a limit.
+    """
+    return list(_read_documents(file, _ManifestComposer))
+
+
+def _read_documents(file: PrivateFile, composer: type[_Composer]) -> Iterator[YamlMapping]:
+    """Yield the documents, and replace the parser's errors with ones that quote nothing."""
     try:
-        return _Composer(file).read_document()
+        yield from composer(file).read_documents()
     except yaml.MarkedYAMLError as error:
         # An unclosed quote or bracket is noticed only later, often at the end of the file.
         is_unclosed = re.search("quoted|simple key|flow sequence", error.context or "")
@@ -79,6 +121,8 @@ def parse_yaml_file(file: PrivateFile) -> YamlMapping:
         line = mark.line + 1 if mark else 1
     except yaml.reader.ReaderError as error:
         line = file.data.count(b"\n", 0, error.position) + 1
+    else:
+        return
     if b"\t" in file.data and not yaml.__with_libyaml__:
         observed = f"{file.name} has tabs, which PyYAML reads as RKE2 does only with libyaml"
         raise InconclusiveError(
@@ -89,7 +133,7 @@ def parse_yaml_file(file: PrivateFile) -> YamlMapping:
 
 def _build_syntax_error(file: PrivateFile, line: int) -> InvalidFileError:
     """Return the error for a file, with only its path and the line."""
-    return InvalidFileError(
+    error = InvalidFileError(
         Finding(
             f"{file.name} is not valid YAML at line {line}, so RKE2 would not start",
             hint=Fix(
@@ -99,6 +143,8 @@ def _build_syntax_error(file: PrivateFile, line: int) -> InvalidFileError:
             ),
         )
     )
+    error.line = line
+    return error
 
 
 class _Composer:
@@ -110,19 +156,20 @@ class _Composer:
         self._anchors: dict[str, tuple[YamlValue, int]] = {}
         self._expanded_length = 0
 
-    def read_document(self) -> YamlMapping:
-        """Return the root of the first document."""
+    def read_documents(self) -> Iterator[YamlMapping]:
+        """Yield the root of each document."""
         for event in self._events:
             if isinstance(event, yaml.NodeEvent):
+                self._anchors.clear()
                 root = self._read_value(event, 0)
                 # An error directly behind the root is raised with the document's last event.
                 next(self._events)
                 if isinstance(root, YamlMapping):
-                    return root
-                if root:
+                    yield root
+                elif root:
                     raise self._refuse(event)
-                break
-        return YamlMapping()
+                else:
+                    yield YamlMapping()
 
     def _read_value(self, event: yaml.NodeEvent, depth: int) -> YamlValue:
         """Return the value that begins with the event."""
@@ -144,13 +191,20 @@ class _Composer:
             return value
         if isinstance(event, yaml.ScalarEvent):
             self._expanded_length += len(event.value)
-            is_text = event.style or event.tag == "tag:yaml.org,2002:str"
-            value = event.value if is_text else _format_plain_scalar(event.value)
+            value = self._read_scalar(event)
         else:
             value = self._read_collection(event, depth)
         if event.anchor:
             self._anchors[event.anchor] = value, self._expanded_length - start
         return value
+
+    def _read_scalar(self, event: yaml.ScalarEvent) -> str:
+        """Return the text that Go prints for the scalar."""
+        converted = _format_non_string(event)
+        return event.value if converted is None else converted
+
+    def _check_entry(self, key: YamlValue, value: YamlValue, start: yaml.Event) -> None:
+        """Raise if the program refuses this entry of a mapping. RKE2 accepts any."""
 
     def _read_collection(self, start: yaml.NodeEvent, depth: int) -> YamlValue:
         """Return the list or the mapping that begins with the event."""
@@ -159,7 +213,9 @@ class _Composer:
             items.append(self._read_value(event, depth + 1))
         if isinstance(start, yaml.SequenceStartEvent):
             return items
-        pairs = zip(items[::2], items[1::2], strict=True)
+        pairs = list(zip(items[::2], items[1::2], strict=True))
+        for key, value in pairs:
+            self._check_entry(key, value, start)
         return YamlMapping([(key, value) for key, value in pairs if isinstance(key, str)])
 
     def _refuse(self, event: yaml.Event) -> InvalidFileError:
@@ -167,10 +223,40 @@ class _Composer:
         return _build_syntax_error(self._file, event.start_mark.line + 1 if event.start_mark else 1)
 
 
-def _format_plain_scalar(text: str) -> str:
-    """Return an unquoted scalar as Go prints it: `yes` becomes `true`, and `0644` becomes `420`."""
+class _ManifestComposer(_Composer):
+    """Builds the values of a file that Helm or kubectl converts to JSON."""
+
+    def _read_scalar(self, event: yaml.ScalarEvent) -> str:
+        """Return the scalar with its line and its type."""
+        scalar = YamlScalar(super()._read_scalar(event))
+        scalar.line = event.start_mark.line + 1 if event.start_mark else 1
+        scalar.is_string = _format_non_string(event) is None
+        return scalar
+
+    def _check_entry(self, key: YamlValue, value: YamlValue, start: yaml.Event) -> None:
+        """Refuse a key that JSON cannot have, as in `{{ name }}`, and a merge of no mapping."""
+        if not isinstance(key, YamlScalar):
+            raise self._refuse(start)
+        merged = value if isinstance(value, list) else [value]
+        is_bad_merge = key == _MERGE_KEY and not all(
+            isinstance(item, YamlMapping) for item in merged
+        )
+        if is_bad_merge or not (key or key.is_string):
+            raise _build_syntax_error(self._file, key.line)
+
+
+def _format_non_string(event: yaml.ScalarEvent) -> str | None:
+    """Return a boolean, a number or a null as Go prints it, or None if the scalar is a string.
+
+    For example, `yes` becomes `true`, and `0644` becomes `420`.
+    """
+    if event.tag not in _NON_STRING_TAGS and (event.style or event.tag):
+        return None
+    text = event.value
+    if not text:
+        return ""
     if not (text.isascii() and re.match("[-+.0-9]", text)):
-        return _CONSTANTS.get(text, text)
+        return _CONSTANTS.get(text)
     digits = text.replace("_", "")
     with suppress(ValueError):
         number = int(digits, 8 if re.fullmatch("[-+]?0[0-7]+", digits) else 0)
@@ -178,4 +264,4 @@ def _format_plain_scalar(text: str) -> str:
             return str(number)
     if _FLOAT.fullmatch(digits) and math.isfinite(float(digits)):
         return str(float(digits)).removesuffix(".0")
-    return text
+    return None

@@ -16,7 +16,18 @@ from rke2_acceptance.components.ceph.csi.settings import (
 from selftests.components.ceph.ceph import MONITOR_DUMP, OSD_DUMP, cluster_with_rbd_host
 from selftests.components.world import Reply, build_result, wetopi
 
-VALUES = "clusterID: 11111111-2222-3333-4444-555555555555\nmonitors: [127.0.0.1:6789]\n"
+VALUES = """\
+csiConfig:
+  - clusterID: &fsid 11111111-2222-3333-4444-555555555555
+    monitors: [127.0.0.1:6789]
+"""
+CHART_CLASS = "storageClass:\n  create: true\n  clusterID: *fsid\n"
+
+
+def build_status(*states):
+    """Return the reply to `ceph status` with one placement group in each of these states."""
+    groups = [{"state_name": state, "count": 1} for state in states]
+    return Reply(json.dumps({"pgmap": {"pgs_by_state": groups}}))
 
 
 @dataclass
@@ -25,6 +36,7 @@ class FakeCeph:
 
     osd_dump: str = OSD_DUMP
     failure: Reply | None = None
+    status: Reply | None = None
     blocked: str = ""
     last_blocked_round: int = 9
     silent_node: str = ""
@@ -37,6 +49,8 @@ class FakeCeph:
     refresh = send
 
     def _reply(self, request):
+        if " status " in request.command:
+            return self.failure or self.status or build_status("active+clean")
         if " dump " in request.command:
             dump = MONITOR_DUMP if " mon " in request.command else self.osd_dump
             return self.failure or Reply(dump)
@@ -65,10 +79,9 @@ def test_a_healthy_ceph_passes(port):
         (VALUES.replace("2222", "2223"), "not Ceph's fsid"),
         (VALUES.replace("0.1:", "0.2:"), "no monitor at `127.0.0.2`"),
         (VALUES.replace("6789", "6798"), "no monitor at `127.0.0.1:6798`"),
-        (VALUES + "storageClass: {pool: other}\n", "no pool `other`"),
-        (VALUES + "---\nparameters: {pool: other}\n", "no pool `other`"),
-        (VALUES + "parameters: {dataPool: other}\n", "no pool `other`"),
-        ("monitors: ['[v2:127.0.0.1:3300]', '[v2:127.0.0.2:3300]']", "no monitor at `127.0.0.2`"),
+        (VALUES + CHART_CLASS + "  pool: other", "no pool `other`"),
+        (VALUES + CHART_CLASS + "  dataPool: other", "no pool `other`"),
+        (VALUES.replace("6789", "6789, '[v2:127.0.0.2:3300]'"), "no monitor at `127.0.0.2`"),
     ],
 )
 def test_settings_that_differ_from_ceph_fail(values, message):
@@ -81,7 +94,8 @@ def test_settings_that_differ_from_ceph_fail(values, message):
     [
         ("kubernetes", "other", "no pool `kubernetes`"),
         ('"up":1', '"up":0', "none of Ceph's OSDs is up"),
-        ("hashpspool", "hashpspool,full,full_quota", "full or paused"),
+        ("hashpspool", "hashpspool,full,full_quota", "has reached its quota"),
+        ("hashpspool", "hashpspool,full", "full or paused"),
         ('"type":1', '"type":3', "is erasure-coded"),
         ('"min_size":1', '"min_size":2', "too few OSDs are up"),
         ("sortbitwise,", "pauserd,pausewr,", "full or paused"),
@@ -96,8 +110,9 @@ def test_a_ceph_that_cannot_store_an_image_fails(old, new, message):
     "text",
     [
         "provisioner: {nodeSelector: {pool: platform}}",
-        'storageClass: {dataPool: ""}',
-        "storageClass: {dataPool: null}",
+        CHART_CLASS + '  dataPool: ""',
+        CHART_CLASS + "  dataPool: null",
+        "storageClass: {pool: other}",
     ],
 )
 def test_a_setting_that_names_no_ceph_pool_is_ignored(text):
@@ -116,8 +131,24 @@ def test_a_setting_that_names_no_ceph_pool_is_ignored(text):
 def test_the_uses_of_an_erasure_coded_pool(parameter, settings, levels):
     dump = json.loads(OSD_DUMP)
     dump["pools"].append({"pool_name": "coded", "type": 3, **settings})
-    findings = check(FakeCeph(json.dumps(dump)), f"{VALUES}parameters:\n  {parameter}: coded\n")
+    findings = check(FakeCeph(json.dumps(dump)), f"{VALUES}{CHART_CLASS}  {parameter}: coded\n")
     assert [finding.level for finding in findings] == levels
+
+
+@pytest.mark.parametrize("state", ["unknown", "undersized+peered", "stale+active+clean"])
+def test_inactive_placement_groups_warn(state):
+    (finding,) = check(FakeCeph(status=build_status("active+undersized+degraded", state)))
+    assert finding.level == "WARN"
+    assert f"1 of 2: `{state}`" in finding
+
+
+@pytest.mark.parametrize(
+    "status", [Reply(stderr="sudo: a password is required\n", rc=1), Reply("{}"), build_status()]
+)
+def test_the_maps_are_checked_without_the_status(status):
+    failure, warning = check(FakeCeph(status=status), VALUES.replace("2222", "2223"))
+    assert (failure.level, warning.level) == ("FAIL", "WARN")
+    assert "placement groups were not checked" in warning
 
 
 def test_a_blocked_osd_fails_once_for_all_workers():

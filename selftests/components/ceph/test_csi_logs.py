@@ -7,14 +7,8 @@ from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
 from rke2_acceptance.components.ceph.csi.settings import (
-    CSI_CONFIG_PATHS,
-    CsiConfig,
-    check_csi_config_complete,
-    check_csi_monitors_match,
     parse_ceph_user,
-    parse_csi_config_file,
 )
-from selftests.components.world import wetopi
 
 VOLUME_NAMES = ("claim-1", "pvc-1111", "csi-vol-2222")
 GOOD = "I0830 03:00:02.000000       1 utils.go:1] GRPC response: {} pvc-1111"
@@ -162,30 +156,6 @@ def test_a_line_without_a_time_is_rejected():
         parse_container_log("csi-rbdplugin", "no time\n")
 
 
-@pytest.mark.parametrize(
-    "line", ["clusterID: <cluster-id>", "  - CHANGEME", "clusterID: ${FSID}", "id: your-fsid"]
-)
-def test_placeholders(line):
-    assert parse_csi_config_file("values.yaml", f"{line}\n").placeholders
-    assert not parse_csi_config_file("values.yaml", f"a: 1  # {line}\n").placeholders
-
-
-@pytest.mark.parametrize("value", ['""', "''", "~", "null", '"" # fsid', ""])
-def test_an_empty_cluster_id_is_a_finding(value):
-    """Two files with an empty clusterID do not count as agreeing."""
-    files = tuple(
-        (path, parse_csi_config_file(path, f"clusterID: {value}\n")) for path in CSI_CONFIG_PATHS
-    )
-    findings = check_csi_config_complete(CsiConfig(files))
-    assert len(findings) == len(CSI_CONFIG_PATHS)
-    assert all("clusterID" in finding for finding in findings)
-    mixed = parse_csi_config_file(
-        CSI_CONFIG_PATHS[0], f"- clusterID: 6c4f1d3e\n- clusterID: {value or '~'}\n"
-    )
-    (only_finding,) = check_csi_config_complete(CsiConfig(((CSI_CONFIG_PATHS[0], mixed),)))
-    assert "an empty clusterID" in only_finding
-
-
 def test_the_ceph_user_is_summarized():
     secret = '{{"metadata": {{"name": "csi"}}, "data": {{"userID": "{}", "userKey": "{}"}}}}'
     admin = parse_ceph_user(secret.format("YWRtaW4=", "a2V5"))
@@ -197,12 +167,3 @@ def test_the_ceph_user_is_summarized():
     assert (csi.is_admin, csi.missing_keys) == (False, ("userKey",))
     assert parse_ceph_user("[]") is None
     assert parse_ceph_user(secret.format("not base64", "")) is None
-
-
-@pytest.mark.parametrize("more", [[], ["192.0.2.1"]])
-def test_an_untested_monitor_is_a_finding(more):
-    rows = "".join(f'  - "{monitor}:6789"\n' for monitor in (*wetopi().ceph.monitors, *more))
-    config = CsiConfig(
-        (("values.yaml", parse_csi_config_file("values.yaml", f"monitors:\n{rows}")),)
-    )
-    assert len(check_csi_monitors_match(config, wetopi())) == len(more)

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import struct
 
 import pytest
 
@@ -12,13 +13,22 @@ from rke2_acceptance.components.ceph.csi.settings import (
     check_csi_config_complete,
     check_csi_monitors_match,
     check_dedicated_ceph_user,
+    list_key_warnings,
     parse_ceph_user,
     parse_csi_config_file,
 )
-from selftests.components.world import wetopi
+from selftests.components.joined import build_joined_world
+from selftests.components.world import Reply, wetopi
 
-KEY = "AQ" + "Bx7k" * 9 + "=="
-AES256K_KEY = "AgC" + "x7kA" * 14 + "="
+
+def build_key(key_type, length):
+    """Return an invented key in Ceph's format."""
+    header = struct.pack("<HIIH", key_type, 1_790_000_000, 4711, length)
+    return base64.b64encode(header + bytes(range(length))).decode()
+
+
+KEY = build_key(1, 16)
+AES256K_KEY = build_key(2, 32)
 VALUES = """\
 csiConfig:
   - clusterID: 6c4f1d3e
@@ -67,6 +77,8 @@ def test_the_advice_is_never_to_fill_in_the_key(value):
         (VALUES + "data: %s\n", base64.b64encode(KEY.encode()).decode()),
         (VALUES + "# It used to be %s\n", AES256K_KEY),
         (VALUES + "data: %s\n", base64.b64encode(AES256K_KEY.encode()).decode()),
+        (VALUES + "# It used to be %s\n", KEY[:-3]),
+        ("a: &a %s\n" + VALUES.replace("<the key>", "*a"), "an-Invented-key-4711"),
         ("clusterID: %s\n[", KEY),
     ],
 )
@@ -112,7 +124,15 @@ def test_a_user_id_that_ceph_denies_fails(user_id, is_valid):
     [
         (KEY, True),
         (AES256K_KEY, True),
-        ("a-key-of-a-future-type", True),
+        (build_key(3, 48), True),
+        (f"{KEY}\r\n", True),
+        (f" {KEY}", False),
+        (KEY[:-1], False),
+        (KEY[:-3], False),
+        (KEY[:-4], False),
+        (KEY[4:], False),
+        (AES256K_KEY[:40], False),
+        ("not a key", False),
         (base64.encodebytes(KEY.encode()).decode(), False),
         (base64.encodebytes(AES256K_KEY.encode()).decode(), False),
         (f"[client.csi]\n\tkey = {KEY}\n", False),
@@ -123,3 +143,32 @@ def test_a_key_that_ceph_cannot_parse_fails(key, is_valid):
     data = {name: base64.b64encode(value.encode()).decode() for name, value in values.items()}
     user = parse_ceph_user(json.dumps({"metadata": {"name": "csi"}, "data": data}))
     assert (check_dedicated_ceph_user(user) == ()) is is_valid
+
+
+@pytest.mark.parametrize(
+    ("key", "kernel", "warns"),
+    [
+        (KEY, "6.8.0-60-generic", False),
+        (AES256K_KEY, "6.8.0-60-generic", True),
+        (AES256K_KEY, "", True),
+        (AES256K_KEY, "7.0.0-30-generic", False),
+        (AES256K_KEY, "10.1.0", False),
+    ],
+)
+def test_a_new_type_of_key_warns_on_an_old_kernel(key, kernel, warns):
+    data = {"userID": "Y3Np", "userKey": base64.b64encode(key.encode()).decode()}
+    secret = {"metadata": {"name": "csi"}, "data": data}
+    status = {"nodeInfo": {"kernelVersion": kernel, "kubeletVersion": "v1.36.3+rke2r1"}}
+    items = [
+        {"metadata": {"name": node.name}, "spec": {}, "status": status} for node in wetopi().workers
+    ]
+    world = build_joined_world()
+    world.bodies["/api/v1/namespaces/kube-system/secrets/csi-rbd-secret"] = Reply(
+        json.dumps(secret)
+    )
+    nodes = Reply(json.dumps({"kind": "NodeList", "items": items}))
+    world.bodies["/api/v1/nodes"] = nodes if kernel else Reply("forbidden", rc=403)
+    warnings = list_key_warnings(CephSettings(wetopi(), world).user())
+    assert {warning.level for warning in warnings} == {"WARN"}
+    assert ("aes256k" in warnings[0]) is warns
+    assert "untested until F2.bound" in warnings[-1]

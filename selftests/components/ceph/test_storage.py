@@ -16,7 +16,11 @@ from rke2_acceptance.cluster.queries.kube.storage import StorageClass
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.ceph.ceph_cluster import parse_monitor_dump, parse_osd_dump
+from rke2_acceptance.components.ceph.ceph_cluster import (
+    parse_monitor_dump,
+    parse_osd_dump,
+    parse_placement_groups,
+)
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
 from rke2_acceptance.components.ceph.csi.settings import (
     parse_ceph_user,
@@ -117,6 +121,10 @@ SAMPLES = {
     "volumes": (parse_volumes, json.dumps(VOLUMES)),
     "monitors": (parse_monitor_dump, MONITOR_DUMP),
     "osds": (parse_osd_dump, OSD_DUMP),
+    "groups": (
+        parse_placement_groups,
+        '{"pgmap":{"pgs_by_state":[{"state_name":"unknown","count":1}]}}',
+    ),
     "images": (parse_rbd_images, IMAGES),
     "trash": (parse_rbd_trash, TRASH),
     "tracked": (lambda text: parse_csi_config_file("values.yaml", text), TRACKED),

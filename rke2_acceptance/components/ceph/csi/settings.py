@@ -8,8 +8,6 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import yaml
-
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -19,35 +17,55 @@ from rke2_acceptance.cluster.queries.findings import (
     Level,
     check_all,
 )
-from rke2_acceptance.cluster.queries.host.git import build_git_command
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.model import decode
+from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.storage import StorageClass
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand, KubeGet
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, KubeGet, Result
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
     excerpt,
-    require_executed,
-    require_success,
+    require_known,
 )
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.messages.text import join_abbreviated, sanitize
 from rke2_acceptance.components.ceph.ceph_cluster import (
     CephCluster,
     NoAccess,
     check_osds_reachable,
+    check_placement_groups_active,
     check_pool_usable,
     query_ceph_cluster,
 )
-from rke2_acceptance.components.ceph.inventory_keys import require_ceph, require_inventory_key
+from rke2_acceptance.components.ceph.csi.config_files import (
+    CsiConfigFile,
+    Monitor,
+    parse_csi_config_file,
+)
+from rke2_acceptance.components.ceph.csi.keys import AES256K_KEY_TYPE, CEPH_KEY, decode_key_type
+from rke2_acceptance.components.ceph.inventory_keys import (
+    list_storage_nodes,
+    require_ceph,
+    require_inventory_key,
+)
+from rke2_acceptance.components.ceph.newest_checkout import (
+    query_newest_checkout,
+    read_committed_file,
+)
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
+from rke2_acceptance.components.preconditions.checkouts import (
+    Checkout,
+    CheckoutLocation,
+    NoCheckout,
+    query_checkout,
+)
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.common.findings.attestations import Attestation
@@ -57,49 +75,8 @@ CSI_CONFIG_PATHS: Final = (
     "kubernetes/ceph-csi/storageclass.yaml",
 )
 
-_GIT_FATAL_STATUS = 128
-_PATH_NOT_IN_COMMIT = re.compile(
-    r"^fatal: path '[^\n]*' (?:does not exist in|exists on disk, but not in)", re.MULTILINE
-)
-_CLUSTER_ID = re.compile(r"(?:^|[\s,{-])['\"]?clusterID['\"]?\s*:\s*(?P<value>[^\s#,}][^#,}]*)")
-# An entry of the list can have brackets of its own, as in `[v2:ADDRESS:3300,v1:ADDRESS:6789]`.
-_MONITORS = re.compile(r"""monitors['"]?:\s*(\[(?>[^][]|\[[^][]*\])*+\]|(?:-[ \t]+\S+\s*)+)""")
-_IPV4 = re.compile(r"\b\d{1,3}(?:\.\d{1,3}){3}\b")
-_ENDPOINT = re.compile(rf"({_IPV4.pattern}):(\d{{1,5}})\b")
-_YAML_NULL = re.compile(r"^(?:~|null|Null|NULL)$")
-_COMMENT = re.compile(r"(?:^|\s)#.*$")
-_PLACEHOLDER = re.compile(
-    r"<[^<>]*>|\$\{[^}]*\}|\{\{[^}]*\}\}|\b(?:x{4,}|X{4,})\b"
-    r"|\b(?:replace|change|fill)[-_ ]?(?:me|this|in)\b|placeholder|\bto[-_ ]?do\b|\btbd\b"
-    r"|\byour[-_]|\bexample\b|00000000-0000-0000-0000-000000000000|\b(?:192\.0\.2|203\.0\.113)\.",
-    re.IGNORECASE,
-)
-# A key of the type aes or aes256k as Ceph prints it, and in base64, as a Secret's `data` has it.
-_PLAIN_KEY = re.compile(r"AQ[A-Za-z0-9+/]{36}==|Ag[A-D][A-Za-z0-9+/]{56}=")
-_ENCODED_KEY = (
-    r"QVF[A-Za-z0-9+/]{51,52}=|QWd[B-E][A-Za-z0-9+/]{72}\s*[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]9"
-)
-_CEPH_KEY = re.compile(rf"(?<![A-Za-z0-9+/])(?:{_PLAIN_KEY.pattern}|{_ENCODED_KEY})")
-_KEY_SETTING = re.compile(
-    r"""\b(?:user|admin)Key['"]?[ \t]*:\s*+(?:[|>][-+]?\s++)?['"]?(?P<value>[^\s'",}#:]++)(?!:)"""
-)
-# Words such as `unused` or `SET_BY_HAND` are not a key.
-_GENERATED_VALUE = re.compile(r"(?![a-z_-]+\Z|[A-Z_-]+\Z)[\w+/=-]{12,}")
-_YAML_FALSE: Final = ("false", "no", "off")
-
-
-class CsiConfigFile(NamedTuple):
-    """The settings in one configuration file at HEAD, without comments and unused sections."""
-
-    path: str
-    placeholders: tuple[tuple[int, str], ...]  # number and text of each line with a placeholder
-    cluster_ids: tuple[str, ...]  # a YAML null becomes an empty string
-    monitors: tuple[str, ...]
-    exposed_key_lines: tuple[int, ...] = ()  # the lines with a key, in any section or comment
-    key_setting_lines: tuple[int, ...] = ()  # the lines that set `userKey` in a section in use
-    monitor_ports: tuple[tuple[str, int], ...] = ()  # the monitors that are given with a port
-    pools: tuple[str, ...] = ()
-    data_pools: tuple[str, ...] = ()
+_KEY_REMOVAL = "remove it in a reviewed pull request, and keep `secret.create: false`"
+_FIRST_KERNEL_WITH_AES256K = 7
 
 
 class CsiConfig(NamedTuple):
@@ -112,6 +89,32 @@ class CsiConfig(NamedTuple):
         """Return the files that exist and could be read."""
         return [file for _, file in self.files if isinstance(file, CsiConfigFile)]
 
+    @property
+    def cluster_ids(self) -> list[str]:
+        """Return the clusterIDs that StorageClasses use, or all of them if there is no class."""
+        files = self.readable_files
+        used = {value for file in files for value in file.class_cluster_ids}
+        return sorted(used or {value for file in files for value in file.cluster_ids})
+
+    @property
+    def monitors(self) -> list[Monitor]:
+        """Return the monitors that the driver uses for those clusterIDs."""
+        ids = set(self.cluster_ids)
+        monitors = (monitor for file in self.readable_files for monitor in file.endpoints)
+        return [monitor for monitor in monitors if monitor.cluster_id in ids]
+
+
+_NO_FILES: Final = CsiConfig(tuple((path, None) for path in CSI_CONFIG_PATHS))
+
+
+class NewestCsiConfig(NamedTuple):
+    """The configuration in the checkout whose main is ahead."""
+
+    config: CsiConfig
+    host: str
+    checkout: Checkout | NoCheckout | Unknown
+    findings: Findings  # about the other checkout, which may be behind or contain a key
+
 
 class CephUser(NamedTuple):
     """The Secret's missing or empty keys, and whether its user is Ceph's administrator."""
@@ -120,6 +123,9 @@ class CephUser(NamedTuple):
     is_admin: bool
     id_problem: str = ""  # why Ceph would deny the user ID, without quoting it
     is_key_wrapped: bool = False  # whether the key is encoded again, or has other text before it
+    is_key_malformed: bool = False  # whether Ceph cannot decode the key
+    has_aes256k_key: bool = False
+    kernels: tuple[tuple[str, str], ...] = ()  # each worker's version, read only for such a key
 
 
 class CephSettings(Observer):
@@ -132,22 +138,34 @@ class CephSettings(Observer):
         directory = str(
             require_inventory_key(self.cluster.controller.get("infrastructure"), key, self.cluster)
         )
-        files = yield {
-            path: or_unknown(self._read_committed_file(directory, path))
-            for path in CSI_CONFIG_PATHS
-        }
-        return CsiConfig(tuple(files.items()))
+        config = yield from self._read_config(CheckoutLocation(WORKSTATION, directory, "HEAD"))
+        return config or _NO_FILES
 
-    def _read_committed_file(self, directory: str, path: str) -> Query[CsiConfigFile | None]:
+    @query
+    def newest_config(self) -> Query[NewestCsiConfig]:
+        """Return the CSI configuration of the workstation or the bastion, whichever is ahead."""
+        result = yield from query_newest_checkout(self, self._read_config, WORKSTATION)
+        location = result.newest.location
+        checkout = yield or_unknown(query_checkout(self, location))
+        findings = list(result.findings)
+        if result.other and result.other.settings is not None:
+            other = require_known(result.other.settings)
+            findings += _check_other_checkout(other, result.other.location.host)
+        config = require_known(result.newest.settings) or _NO_FILES
+        return NewestCsiConfig(config, location.host, checkout, tuple(findings))
+
+    def _read_config(self, location: CheckoutLocation) -> Query[CsiConfig | None]:
+        """Return the parsed files at HEAD, or None if HEAD contains neither."""
+        files = yield {
+            path: or_unknown(self._read_file(location, path)) for path in CSI_CONFIG_PATHS
+        }
+        config = CsiConfig(tuple(files.items()))
+        return None if config == _NO_FILES else config
+
+    def _read_file(self, location: CheckoutLocation, path: str) -> Query[CsiConfigFile | None]:
         """Return the parsed file at HEAD, or None if HEAD does not contain it."""
-        command = build_git_command(directory, f"show HEAD:{path}")
-        # Someone may have committed the key, so the file is never saved as evidence.
-        request = HostCommand(
-            WORKSTATION, command, self.cluster.limits.command, secret=True, is_batched=True
-        )
-        output = require_executed((yield request))
-        absent = output.rc == _GIT_FATAL_STATUS and _PATH_NOT_IN_COMMIT.search(output.stderr_text)
-        return None if absent else parse_csi_config_file(path, require_success(output).text)
+        text = yield from read_committed_file(self, location, path)
+        return None if text is None else parse_csi_config_file(path, text)
 
     @query
     def ceph_cluster(self) -> Query[CephCluster | NoAccess]:
@@ -160,102 +178,26 @@ class CephSettings(Observer):
         secret = get_ceph_secret_ref(self.cluster)
         path = f"/api/v1/namespaces/{secret.namespace}/secrets/{secret.name}"
         result = yield KubeGet(path, self.cluster.limits.kubectl, secret=True)
-        parsed = objects.parse_response_or_none(result, lambda text: (parse_ceph_user(text),))
-        if parsed is None:
-            hint = (
-                "once F2.enc-i passes, create it from the Ceph user's keyring (secret.example.yaml)"
-            )
-            raise InconclusiveError(Finding(f"Secret {secret} does not exist", hint=Fix(hint)))
-        if (user := parsed[0]) is None:
-            raise InconclusiveError(Finding(f"the keys of Secret {secret} cannot be read"))
-        return user
+        planned = CephUser((), is_admin=False, has_aes256k_key=True)
+        user = self.or_placeholder(lambda: _require_user(result, str(secret)), planned)
+        if not user.has_aes256k_key:
+            return user
+        nodes = yield or_unknown(objects.query_list(self.cluster, RegisteredNode))
+        known = () if isinstance(nodes, Unknown) else nodes
+        versions = {node.name: node.status.node_info.kernel_version for node in known}
+        names = [node.name for node in list_storage_nodes(self.cluster)]
+        return user._replace(kernels=tuple((name, versions.get(name, "")) for name in names))
 
 
-def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
-    """Extract the settings from a YAML file. Of a key, keep only the number of its line."""
-    keys = [match.span() for match in _CEPH_KEY.finditer(text)]
-    keys += [
-        match.span("value")
-        for match in _KEY_SETTING.finditer(text)
-        if _GENERATED_VALUE.fullmatch(match["value"]) and not _PLACEHOLDER.search(match["value"])
-    ]
-    used_text = _blank_out(text, [*keys, *_find_unused_sections(text)])
-    lines = [_COMMENT.sub("", line) for line in used_text.split("\n")]
-    key_setting_lines = []
-    placeholders = []
-    for number, line in enumerate(lines, 1):
-        setting = _KEY_SETTING.search(line)
-        if setting and not _YAML_NULL.match(setting["value"]):
-            key_setting_lines.append(number)
-        elif _PLACEHOLDER.search(line):
-            placeholders.append((number, line.strip()))
-    ids = [match["value"].strip() for match in map(_CLUSTER_ID.search, lines) if match]
-    settings = "\n".join(lines)
-    monitors = " ".join(_MONITORS.findall(settings))
-    return CsiConfigFile(
-        path,
-        placeholders=tuple(placeholders),
-        cluster_ids=tuple(_YAML_NULL.sub("", value).strip("'\"") for value in ids),
-        monitors=tuple(_IPV4.findall(monitors)),
-        monitor_ports=tuple((host, int(port)) for host, port in _ENDPOINT.findall(monitors)),
-        pools=_find_class_parameter(settings, "pool"),
-        data_pools=_find_class_parameter(settings, "dataPool"),
-        exposed_key_lines=tuple(sorted({text.count("\n", 0, start) + 1 for start, _ in keys})),
-        key_setting_lines=tuple(key_setting_lines),
-    )
-
-
-def _find_class_parameter(text: str, name: str) -> tuple[str, ...]:
-    """Return the parameter's values in StorageClasses, and in the chart's section for its class.
-
-    Elsewhere the same name can mean something else, such as the label `pool` in a node selector.
-    """
-    try:
-        documents = list(yaml.load_all(text, Loader=yaml.BaseLoader))
-    except (yaml.YAMLError, ValueError, RecursionError):
-        # The inventory's pool is checked in any case.
-        return ()
-    sections = [
-        document.get(key)
-        for document in documents
-        if isinstance(document, dict)
-        for key in ("parameters", "storageClass")
-    ]
-    values = [section.get(name) for section in sections if isinstance(section, dict)]
-    return tuple(
-        value
-        for value in values
-        if value and isinstance(value, str) and not _YAML_NULL.match(value)
-    )
-
-
-def _find_unused_sections(text: str) -> list[tuple[int, int]]:
-    """Return the start and the end of each top-level section that has `create: false`."""
-    try:
-        root = yaml.compose(text, Loader=yaml.SafeLoader)
-    except (yaml.YAMLError, ValueError, RecursionError):
-        # A placeholder can make the file invalid. In that case every line is checked.
-        return []
-    if not isinstance(root, yaml.MappingNode):
-        return []
-    return [
-        (section.start_mark.index, section.end_mark.index)
-        for _, section in root.value
-        if isinstance(section, yaml.MappingNode)
-        and any(key.value == "create" and _is_false(value) for key, value in section.value)
-    ]
-
-
-def _is_false(node: yaml.Node) -> bool:
-    """Return whether the node is the boolean false. For Helm, the string "false" is true."""
-    return node.tag == "tag:yaml.org,2002:bool" and str(node.value).lower() in _YAML_FALSE
-
-
-def _blank_out(text: str, spans: Iterable[tuple[int, int]]) -> str:
-    """Replace these parts of the text with spaces, so that every line keeps its number."""
-    for start, end in spans:
-        text = text[:start] + re.sub(r"[^\n]", " ", text[start:end]) + text[end:]
-    return text
+def _require_user(result: Result, secret: str) -> CephUser:
+    """Summarize the API's response, or raise `InconclusiveError` if it has no readable Secret."""
+    parsed = objects.parse_response_or_none(result, lambda text: (parse_ceph_user(text),))
+    if parsed is None:
+        hint = "once F2.enc-i passes, create it from the Ceph user's keyring (secret.example.yaml)"
+        raise InconclusiveError(Finding(f"Secret {secret} does not exist", hint=Fix(hint)))
+    if (user := parsed[0]) is None:
+        raise InconclusiveError(Finding(f"the keys of Secret {secret} cannot be read"))
+    return user
 
 
 def parse_ceph_user(text: str) -> CephUser | None:
@@ -275,58 +217,102 @@ def parse_ceph_user(text: str) -> CephUser | None:
     elif user_id and re.search(r"\s", values["userID"]):
         # Ceph ignores a newline after the key, but not one after the ID.
         id_problem = "contains white space, such as a final newline"
-    # A key of an unknown shape is accepted, because Ceph may gain more types of key.
-    user_key = values["userKey"].strip()
-    is_wrapped = bool(_CEPH_KEY.search(user_key)) and not _PLAIN_KEY.match(user_key)
-    return CephUser(missing_keys, is_admin=False, id_problem=id_problem, is_key_wrapped=is_wrapped)
+    key_type = decode_key_type(values["userKey"])
+    is_malformed = key_type is None and "userKey" not in missing_keys
+    inner_key = CEPH_KEY.search(values["userKey"]) if is_malformed else None
+    return CephUser(
+        missing_keys,
+        is_admin=False,
+        id_problem=id_problem,
+        # Every key starts with `A`, and one that is encoded again starts with `Q`.
+        is_key_wrapped=inner_key is not None and not values["userKey"].startswith("A"),
+        is_key_malformed=is_malformed,
+        has_aes256k_key=key_type == AES256K_KEY_TYPE,
+    )
 
 
-def check_csi_config_complete(config: CsiConfig) -> Findings:
-    """Return a finding for each missing file, key, placeholder, or wrong clusterID."""
+def check_csi_config_complete(config: CsiConfig, host: str = "") -> Findings:
+    """Return a finding for each missing or invalid file, key, placeholder or wrong clusterID."""
     hint = "merge a reviewed pull request and pull it; never edit these files at apply time"
     return check_all(
-        lambda: collect_findings(_check_no_keys(config)),
-        lambda: collect_findings(_check_config_files(config), hint=Fix(hint)),
+        lambda: collect_findings(_check_no_keys(config), where=host),
+        lambda: collect_findings(_check_config_files(config), where=host, hint=Fix(hint)),
     )
 
 
 def _check_no_keys(config: CsiConfig) -> Problems:
     """Yield a problem for each committed key, and for each setting that would need one."""
-    removal = "remove it in a reviewed pull request, and keep `secret.create: false`"
     for file in config.readable_files:
-        for number in file.exposed_key_lines:
-            yield Finding(
-                f"{file.path}:{number} contains a Ceph key",
-                expected="must never be committed",
-                fix=(
-                    "have Ceph's administrator replace the key, because it stays in Git's history",
-                    removal,
-                    "put the new key only into the Secret",
-                ),
-            ).copy_with(shows=Cause.EXPOSED_KEY)
+        yield from _list_exposed_keys(file)
         for number in file.key_setting_lines:
             yield Finding(
                 f"{file.path}:{number} has a setting for the Ceph key",
                 expected="the key belongs only in the Secret",
-                hint=Fix(f"never put the key there: {removal}"),
+                hint=Fix(f"never put the key there: {_KEY_REMOVAL}"),
             )
 
 
+def _list_exposed_keys(file: CsiConfigFile) -> Iterator[Finding]:
+    """Yield a finding for each line of the file that contains a key."""
+    for number in file.exposed_key_lines:
+        yield Finding(
+            f"{file.path}:{number} contains a Ceph key",
+            expected="must never be committed",
+            fix=(
+                "have Ceph's administrator replace the key, because it stays in Git's history",
+                _KEY_REMOVAL,
+                "pull that change into each checkout, and put the new key only into the Secret",
+            ),
+            shows=Cause.EXPOSED_KEY,
+        )
+
+
+def _check_other_checkout(config: CsiConfig, host: str) -> Iterator[Finding]:
+    """Yield a finding for each key in the checkout whose settings do not count."""
+    for path, file in config.files:
+        if isinstance(file, Unknown):
+            message = f"{path} could not be read, so it was not searched for a key"
+            yield Finding(message, where=host, level=Level.WARN)
+        elif file:
+            yield from (Finding(finding, where=host) for finding in _list_exposed_keys(file))
+
+
 def _check_config_files(config: CsiConfig) -> Problems:
-    """Yield a problem for each missing file, placeholder, or missing or differing clusterID."""
+    """Yield a problem for each missing or invalid file, placeholder or unknown clusterID."""
     for path, file in config.files:
         if not isinstance(file, CsiConfigFile):
             yield file or f"the checked-out commit has no {path}"
             continue
-        for number, line in file.placeholders:
-            yield Finding(f"{path}:{number} still has a placeholder", details=[excerpt(line)])
-        if not file.cluster_ids:
-            yield f"{path} has no clusterID"
-        elif not all(file.cluster_ids):
-            yield f"{path} has an empty clusterID"
-    ids = sorted({value for file in config.readable_files for value in file.cluster_ids if value})
-    if len(ids) > 1:
-        yield Finding("the files have different clusterIDs", details=map(excerpt, ids))
+        yield from file.errors
+        for number, text in file.placeholders:
+            yield Finding(f"{path}:{number} still has a placeholder", details=[excerpt(text)])
+    files = config.readable_files
+    if any(file.errors or file.placeholders for file in files):
+        return
+    configured = {monitor.cluster_id for file in files for monitor in file.endpoints}
+    if configured and (missing := set(config.cluster_ids) - configured):
+        details = [
+            f"a StorageClass has {excerpt(', '.join(sorted(missing)))}",
+            f"`csiConfig` has {excerpt(', '.join(sorted(configured)))}",
+        ]
+        yield Finding("the files have different clusterIDs", details=details)
+
+
+def list_config_warnings(config: CsiConfig) -> list[Finding]:
+    """Return a warning for each setting that looks unfinished, or that is not checked."""
+    files = config.readable_files
+    messages = [warning for file in files for warning in file.warnings]
+    if names := sorted({monitor.host for monitor in config.monitors if not monitor.is_ipv4}):
+        messages.append(
+            "monitors that are not IPv4 addresses were not compared with those that F1 tested: "
+            f"{excerpt(', '.join(names))}"
+        )
+    if unused := {value for file in files for value in file.cluster_ids} - {*config.cluster_ids}:
+        messages.append(
+            "entries of `csiConfig` that no StorageClass in these files uses were not checked: "
+            f"{excerpt(', '.join(sorted(unused)))}"
+        )
+    return [Finding(message, level=Level.WARN) for message in messages]
 
 
 def check_csi_monitors_match(
@@ -340,12 +326,12 @@ def check_csi_monitors_match(
         recorded: The monitors that each gate of F1 has tested. Releases up to 0.7 recorded none.
 
     Raises:
-        InconclusiveError: the files contain no monitor address.
+        InconclusiveError: the files contain no monitor.
     """
-    configured = {value for file in config.readable_files for value in file.monitors}
-    if not configured:
+    if not config.monitors:
         hint = Diagnose("on a Ceph host: ceph mon dump")
-        raise InconclusiveError(Finding("values.yaml lists no monitor's IPv4 address", hint=hint))
+        raise InconclusiveError(Finding("values.yaml lists no monitor", hint=hint))
+    configured = {monitor.host for monitor in config.monitors if monitor.is_ipv4}
     listed = [str(monitor) for monitor in require_ceph(cluster).monitors]
     tested = set.intersection(*(set(monitors or listed) for monitors in recorded or [listed]))
     if untested := sorted(configured - tested):
@@ -380,17 +366,17 @@ def check_ceph_fits_settings(
         return
     files = config.readable_files
     hint = Fix("if `rbd_host` uses the right Ceph, correct the settings in a reviewed pull request")
-    for cluster_id in sorted({value for file in files for value in file.cluster_ids}):
+    for cluster_id in config.cluster_ids:
         if cluster_id.casefold() != ceph.osd_map.fsid.casefold():
             details = [f"clusterID {excerpt(cluster_id)}", f"fsid {excerpt(ceph.osd_map.fsid)}"]
             yield Finding("the clusterID is not Ceph's fsid", details=details, hint=hint)
     addresses = {address for address, _ in ceph.monitors}
-    unknown = {address for file in files for address in file.monitors} - addresses
+    monitors = [monitor for monitor in config.monitors if monitor.is_ipv4]
+    unknown = {monitor.host for monitor in monitors} - addresses
     unknown |= {
         f"{address}:{port}"
-        for file in files
-        for address, port in file.monitor_ports
-        if address in addresses and (address, port) not in ceph.monitors
+        for _, address, port in monitors
+        if port and address in addresses and (address, port) not in ceph.monitors
     }
     if unknown:
         listeners = ", ".join(f"{address}:{port}" for address, port in ceph.monitors)
@@ -402,6 +388,7 @@ def check_ceph_fits_settings(
     for pool in sorted({pool for file in files for pool in file.data_pools} - pools):
         yield from check_pool_usable(ceph, pool, is_data_pool=True)
     yield from check_osds_reachable(ceph, cluster)
+    yield from check_placement_groups_active(ceph)
 
 
 def check_dedicated_ceph_user(user: CephUser) -> Findings:
@@ -415,8 +402,13 @@ def check_dedicated_ceph_user(user: CephUser) -> Findings:
     if user.id_problem:
         hint = "recreate the Secret with only the user's name as its userID, then run F2.enc-ii"
         findings.append(Finding(f"the Ceph Secret's userID {user.id_problem}", hint=Fix(hint)))
-    if user.is_key_wrapped:
-        message = "the Ceph Secret's userKey is encoded twice, or contains more than the key"
+    if user.is_key_malformed:
+        problem = (
+            "is encoded twice, or contains more than the key"
+            if user.is_key_wrapped
+            else "cannot be decoded: it is truncated, or is not a Ceph key"
+        )
+        message = f"the Ceph Secret's userKey {problem}"
         hint = (
             "recreate the Secret with exactly what `ceph auth get-key` prints for the user, then "
             "run F2.enc-ii"
@@ -425,12 +417,37 @@ def check_dedicated_ceph_user(user: CephUser) -> Findings:
     return tuple(findings)
 
 
+def list_key_warnings(user: CephUser) -> list[Finding]:
+    """Return warnings about what can still keep the driver from using a well-formed key."""
+    messages = []
+    old_kernels = [
+        f"{node} has {excerpt(version) if version else 'an unknown kernel'}"
+        for node, version in user.kernels
+        if not _supports_aes256k(version)
+    ]
+    if old_kernels:
+        messages.append(
+            "the Ceph key has the type aes256k, which kernels before Linux 7.0 reject unless their "
+            f"vendor has added it ({join_abbreviated(old_kernels)}); if F2.b cannot mount the "
+            "volume, upgrade the kernels or ask Ceph's administrator for a key of the type aes"
+        )
+    messages.append("the Ceph user's login and capabilities are untested until F2.bound")
+    return [Finding(message, level=Level.WARN) for message in messages]
+
+
+def _supports_aes256k(kernel_version: str) -> bool:
+    """Return whether every kernel of this version can map an image with an aes256k key."""
+    major = re.match(r"\d{1,3}", kernel_version)
+    return major is not None and int(major[0]) >= _FIRST_KERNEL_WITH_AES256K
+
+
 def require_attested_fsid_and_pool(
     statement: Attestation, config: CsiConfig, cluster: Cluster
 ) -> None:
     """Raise `InconclusiveError` unless the attestation names HEAD's clusterID and the pool."""
-    ids = dict.fromkeys(value for file in config.readable_files for value in file.cluster_ids)
-    pool, text = require_ceph(cluster).pool, statement.text.casefold()
+    ids = config.cluster_ids
+    pool = require_ceph(cluster).pool
+    text = statement.text.casefold()
     if missing := ", ".join(
         excerpt(value) for value in [*ids, pool] if not _mentions_name(text, value)
     ):

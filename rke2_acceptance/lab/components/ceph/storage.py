@@ -72,7 +72,8 @@ def set_up_storage(world: World) -> None:
     world.storage.images = ["csi-vol-0b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9"]
     world.bastion.files.add_binary("/usr/bin/rbd", "rbd")
     world.bastion.files.add_binary("/usr/bin/ceph", "ceph")
-    user, key = "a3ViZXJuZXRlcy1jc2k=", "QVFEX2xhYl9vbmx5X25vdF9hX2tleV9hdF9hbGxfPT0="
+    user = "a3ViZXJuZXRlcy1jc2k="
+    key = "QVFEX2xhYl9vbmx5X0JBQV9ub3RfYV9yZWFsX2tleV9hdF9hbGw9PQ=="
     world.storage.pending_secrets[CSI_SECRET] = build_secret(
         world, *CSI_SECRET, {"userID": user, "userKey": key}
     )

@@ -277,7 +277,7 @@ async def rbd(call: Invocation) -> int:
 
 
 async def ceph(call: Invocation) -> int:
-    """Simulate `ceph mon dump` and `ceph osd dump`, with the main fields of their JSON."""
+    """Simulate `ceph mon dump`, `osd dump` and `status`, with the main fields of their JSON."""
     options = call.parse_options("", "--format --id --connect-timeout", "ceph: invalid {flag}")
     lan = call.world.ceph_lan
     document: KubeObject = {"epoch": 8, "fsid": CEPH_FSID}
@@ -295,8 +295,10 @@ async def ceph(call: Invocation) -> int:
                 {"osd": number, "up": 1, "public_addrs": _build_addresses(address, OSD_PORTS)}
                 for number, address in enumerate(lan.osd_hosts)
             ]
+        case ["status", "json"]:
+            document["pgmap"] = {"pgs_by_state": [{"state_name": "active+clean", "count": 33}]}
         case _:
-            raise UsageError(f"ceph: the lab supports only dumps as JSON, not {call.arguments}")
+            raise UsageError(f"ceph: the lab does not support {call.arguments}")
     if call.user != "root" or call.world.storage.rbd_fails:
         return call.fail("[errno 13] RADOS permission denied (error connecting to the cluster)", 13)
     call.print_lines("", json.dumps(document))

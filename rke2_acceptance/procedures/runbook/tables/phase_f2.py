@@ -45,15 +45,20 @@ GATES: tuple[Gate, ...] = (
         stop="the playbook fails early on placeholders or a missing Secret, by design; never edit "
         "tracked files at apply time",
         queries=(
-            "ceph_settings.committed_config",
-            "checkouts.infrastructure",
+            "ceph_settings.newest_config",
             "ceph_settings.ceph_cluster",
         ),
         depends_on=("F2.enc-i",),
         attestable=True,
+        extra_demands=(
+            "the files must be valid, F1 must have tested their monitors, Ceph must be able to "
+            "decode the key and, with `names.rbd_host`, the pool must be usable and every worker "
+            "must reach every OSD host, because volumes would fail or hang otherwise; the "
+            "attestation must quote the clusterID and the pool, so that it covers no others"
+        ),
         deviation=(
-            "with `names.rbd_host`, the settings are also compared with Ceph's own maps, and every "
-            "worker connects to every OSD host, because the runbook tests only the monitors"
+            "the settings are read on the workstation or on the bastion, whichever main is ahead; "
+            "with `names.rbd_host`, they are also compared with Ceph's own maps"
         ),
     ),
     Gate(
@@ -82,6 +87,10 @@ GATES: tuple[Gate, ...] = (
         reads="from the Kubernetes API: the pods of the CSI driver, until they are Ready",
         depends_on=_ENCRYPTION_GATES,
         deviation="`all Running` does not cover the containers, so all of them must also be ready",
+        extra_demands=(
+            "every worker needs a node plugin to mount volumes, and the rollout must be complete, "
+            "so that the tested pods are the configured ones"
+        ),
     ),
     Gate(
         id="F2.class",
@@ -91,6 +100,10 @@ GATES: tuple[Gate, ...] = (
         section=f"{_F2_SECTION}, install",
         stop=_STOP_PVC_PENDING,
         reads="from the Kubernetes API: the StorageClass that the inventory names",
+        extra_demands=(
+            "the class must use the inventory's pool and the reclaim policy Delete, because F2.d "
+            "expects the image to leave that pool, and must name the Secret that expansion needs"
+        ),
         depends_on=_ENCRYPTION_GATES,
     ),
     Gate(

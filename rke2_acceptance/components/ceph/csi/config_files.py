@@ -1,0 +1,366 @@
+"""Reads values.yaml as Helm and the RBD driver do, and storageclass.yaml as kubectl does.
+
+Someone may have committed a key, so an error gives the number of a line and never its text.
+"""
+
+from __future__ import annotations
+
+import re
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.components.ceph.csi.keys import CEPH_KEY
+from rke2_acceptance.components.nodes.private_files import PrivateFile
+from rke2_acceptance.components.nodes.yaml_file import (
+    InvalidFileError,
+    YamlMapping,
+    YamlScalar,
+    parse_yaml_documents,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+    from rke2_acceptance.components.nodes.yaml_file import YamlValue
+
+_PLACEHOLDER = re.compile(
+    r"<[^<>]*>|\$\{[^{}]*\}|\{\{[^{}]*\}\}|\bx{4,}\b"
+    r"|\b(?:replace|change|fill)[-_ ]?(?:me|this|in)\b|\breplace[-_]with|placeholder"
+    r"|\bto[-_ ]?do\b|\btbd\b|\byour[-_]|\bexample\b"
+    r"|00000000-0000-0000-0000-000000000000|\b(?:192\.0\.2|203\.0\.113)\.",
+    re.IGNORECASE,
+)
+# If this is the whole value, it is a placeholder in any setting.
+_CERTAIN_PLACEHOLDER = re.compile(r"<[\w -]+>|(?:replace|change)[-_ ]?me", re.IGNORECASE)
+_KEY_NAMES: Final = ("userKey", "adminKey")
+_KEY_SETTING = re.compile(
+    r"""\b(?:user|admin)Key['"]?[ \t]*:\s*+(?:[|>][-+]?\s++)?['"]?(?P<value>[^\s'",}#:]++)(?!:)"""
+)
+# Words such as `unused` or `SET_BY_HAND` are not a key.
+_GENERATED_VALUE = re.compile(r"(?![a-z_-]+\Z|[A-Z_-]+\Z)[\w+/=-]{12,}")
+# One address of Ceph's `mon_host`. Brackets group them, as in `[v2:HOST:3300,v1:HOST:6789]`.
+_MONITOR = re.compile(
+    r"\[?(?:(?:v1|v2|any):)?"
+    r"(?P<host>\w[\w.-]*|\[[0-9a-fA-F:]+\]|(?:[0-9a-fA-F]*:){2}[0-9a-fA-F:]*)"
+    r"(?::(?P<port>\d{1,5}))?(?:/\d+)?\]?",
+    re.ASCII,
+)
+_MAX_PORT: Final = 65535
+_OPTIONAL_SECTIONS: Final = ("storageClass", "secret", "volumeSnapshotClass")
+"""The chart ignores these sections unless they have `create: true`."""
+_STORAGE_CLASS_FIELDS: Final = (
+    "allowVolumeExpansion",
+    "allowedTopologies",
+    "apiVersion",
+    "kind",
+    "metadata",
+    "mountOptions",
+    "parameters",
+    "provisioner",
+    "reclaimPolicy",
+    "volumeBindingMode",
+)
+
+
+class Monitor(NamedTuple):
+    """A monitor in an entry of `csiConfig`."""
+
+    cluster_id: str
+    host: str
+    port: int | None
+
+    @property
+    def is_ipv4(self) -> bool:
+        """Return whether the host is written as an IPv4 address."""
+        return re.fullmatch(r"[\d.]+", self.host) is not None
+
+
+class CsiConfigFile(NamedTuple):
+    """The settings that take effect in one configuration file."""
+
+    path: str
+    placeholders: tuple[tuple[int, str], ...] = ()  # each placeholder, with its line
+    cluster_ids: tuple[str, ...] = ()  # those of `csiConfig`, and those of StorageClasses
+    class_cluster_ids: tuple[str, ...] = ()
+    endpoints: tuple[Monitor, ...] = ()
+    exposed_key_lines: tuple[int, ...] = ()  # the lines with a key, in any section or comment
+    key_setting_lines: tuple[int, ...] = ()  # the lines in use that would need the key
+    pools: tuple[str, ...] = ()
+    data_pools: tuple[str, ...] = ()
+    errors: tuple[str | Unknown, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def monitors(self) -> tuple[str, ...]:
+        """Return the IPv4 addresses of the monitors."""
+        return tuple(monitor.host for monitor in self.endpoints if monitor.is_ipv4)
+
+    @property
+    def monitor_ports(self) -> tuple[tuple[str, int], ...]:
+        """Return the IPv4 address and the port of each monitor that is given with both."""
+        return tuple(
+            (item.host, item.port) for item in self.endpoints if item.is_ipv4 and item.port
+        )
+
+
+@without_traceback
+def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
+    """Return the settings in values.yaml or in a manifest. A file with a key has no settings."""
+    offsets = [match.start() for match in CEPH_KEY.finditer(text)]
+    offsets += [
+        match.start("value") for match in _KEY_SETTING.finditer(text) if _may_be_key(match["value"])
+    ]
+    key_lines = tuple(sorted({text.count("\n", 0, offset) + 1 for offset in offsets}))
+    is_values = path.endswith("values.yaml")
+    try:
+        documents = parse_yaml_documents(PrivateFile(path, text.encode(errors="surrogatepass")))
+    except InvalidFileError as error:
+        program = "Helm" if is_values else "kubectl"
+        message = f"{path} is not valid YAML at line {error.line}, so {program} would refuse it"
+        return CsiConfigFile(path, exposed_key_lines=key_lines, errors=(message,))
+    except InconclusiveError as error:
+        return CsiConfigFile(path, exposed_key_lines=key_lines, errors=(Unknown(str(error)),))
+    if key_lines := key_lines or _find_parsed_keys(documents):
+        return CsiConfigFile(path, exposed_key_lines=key_lines)
+    reader = _SettingsReader(path)
+    return reader.read_values(documents) if is_values else reader.read_manifests(documents)
+
+
+def _may_be_key(value: str) -> bool:
+    """Return whether the value of a setting for a key looks generated."""
+    return bool(_GENERATED_VALUE.fullmatch(value)) and not _PLACEHOLDER.search(value)
+
+
+def _find_parsed_keys(documents: Sequence[YamlMapping]) -> tuple[int, ...]:
+    """Return the lines of keys that an alias, a tag or an escape hides in the raw text."""
+    lines = {
+        value.line
+        for name, value in _walk_scalars(documents, lambda mapping: mapping.entries)
+        if CEPH_KEY.search(value) or (name in _KEY_NAMES and _may_be_key(value))
+    }
+    return tuple(sorted(lines))
+
+
+def _walk_scalars(
+    roots: Iterable[YamlValue],
+    list_entries: Callable[[YamlMapping], Iterable[tuple[str, YamlValue]]],
+) -> Iterator[tuple[str, YamlScalar]]:
+    """Yield each scalar with the name of its setting. An alias is not followed twice."""
+    pending = [("", root) for root in roots]
+    visited = set()
+    while pending:
+        name, value = pending.pop()
+        if isinstance(value, YamlScalar):
+            yield name, value
+        elif id(value) not in visited:
+            visited.add(id(value))
+            if isinstance(value, YamlMapping):
+                pending += list_entries(value)
+            else:
+                pending += [(name, item) for item in value]
+
+
+def _get_fields(value: YamlValue | None) -> dict[str, YamlValue]:
+    """Return the fields of a mapping, or none for any other value."""
+    return value.resolve() if isinstance(value, YamlMapping) else {}
+
+
+def _is_string(value: YamlValue | None) -> bool:
+    """Return whether the value is a string, and not a number, a boolean, null or a collection."""
+    return isinstance(value, YamlScalar) and value.is_string
+
+
+def _is_true(value: YamlValue | None) -> bool:
+    """Return whether a Helm template takes the value as true, as it does the string "false"."""
+    return bool(value) and (_is_string(value) or value not in ("false", "0"))
+
+
+def _is_section_used(name: str, section: YamlValue | None) -> bool:
+    """Return whether the chart uses this top-level section."""
+    fields = _get_fields(section)
+    return _is_true(fields["create"]) if "create" in fields else name not in _OPTIONAL_SECTIONS
+
+
+def _parse_monitor(cluster_id: str, text: str) -> Monitor | None:
+    """Return the monitor at this address or name, or None if the text is neither."""
+    match = _MONITOR.fullmatch(text)
+    if match is None:
+        return None
+    port = int(match["port"] or 0)
+    monitor = Monitor(cluster_id, match["host"].strip("[]"), port or None)
+    # No top-level domain starts with a digit, so such a host is a mistyped address.
+    if re.search(r":|(?:^|\.)\d[\w-]*\.?$", monitor.host):
+        try:
+            ip_address(monitor.host)
+        except ValueError:
+            return None
+    return monitor if port <= _MAX_PORT else None
+
+
+class _SettingsReader:
+    """Collects the settings of one file, and the reasons why they would not work."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._errors: list[str] = []
+        self._warnings: list[str] = []
+        self._placeholders: set[tuple[int, str]] = set()
+        self._key_setting_lines: set[int] = set()
+        self._cluster_ids: list[str] = []
+        self._class_cluster_ids: list[str] = []
+        self._monitors: list[Monitor] = []
+        self._pools: list[str] = []
+        self._data_pools: list[str] = []
+
+    def read_values(self, documents: Sequence[YamlMapping]) -> CsiConfigFile:
+        """Return the settings in the chart's values."""
+        values = documents[0].resolve() if documents else {}
+        for document in documents[1:]:
+            if document.resolve().keys() & {"csiConfig", "storageClass", "secret"}:
+                problem = "has Ceph's settings after a `---`, where only Helm 4 reads them"
+                self._add_error(document, problem)
+        entries = values.get("csiConfig")
+        if entries and isinstance(entries, list):
+            for entry in entries:
+                self._read_cluster(entry)
+        else:
+            self._add_error(entries, "has no list `csiConfig` with a clusterID and monitors")
+        used = {name: value for name, value in values.items() if _is_section_used(name, value)}
+        if "storageClass" in used:
+            self._read_parameters(used["storageClass"], "`storageClass`")
+        secret = _get_fields(used.get("secret"))
+        if isinstance(create := secret.get("create"), YamlScalar) and not secret.get("userKey"):
+            self._key_setting_lines.add(create.line)
+        if _is_true(values.get("externallyManagedConfigmap")):
+            self._warnings.append(
+                f"{self._path} sets `externallyManagedConfigmap`, so the driver ignores "
+                "`csiConfig`; the ConfigMap that it reads instead was not checked"
+            )
+        return self._build_file([YamlMapping(list(used.items())), *documents[1:]])
+
+    def read_manifests(self, documents: Sequence[YamlMapping]) -> CsiConfigFile:
+        """Return the settings of the RBD driver's StorageClasses among these objects."""
+        for document in documents:
+            items = document.resolve().get("items")
+            if isinstance(items, list):
+                for item in items:
+                    self._read_object(item)
+            elif document.entries:
+                self._read_object(document)
+        if not (self._class_cluster_ids or self._errors):
+            self._add_error(None, "has no StorageClass with the provisioner rbd.csi.ceph.com")
+        return self._build_file(documents)
+
+    def _read_cluster(self, entry: YamlValue) -> None:
+        """Read one entry of `csiConfig`."""
+        # Helm writes the entry as JSON with sorted keys, and the driver ignores their case.
+        fields = {name.lower(): value for name, value in sorted(_get_fields(entry).items())}
+        cluster_id = self._read_string(fields.get("clusterid"), "clusterID", entry, "`csiConfig`")
+        self._cluster_ids.append(cluster_id)
+        monitors = fields.get("monitors")
+        if not (monitors and isinstance(monitors, list)):
+            self._add_error(entry, "has an entry of `csiConfig` with no list of monitors")
+            return
+        for value in monitors:
+            text = self._read_string(value, "monitor", entry, "`csiConfig`")
+            if not text or _PLACEHOLDER.search(text):
+                continue
+            parsed = [_parse_monitor(cluster_id, word) for word in re.findall(r"[^\s,;]+", text)]
+            self._monitors += filter(None, parsed)
+            if not (parsed and all(parsed)):
+                self._add_error(value, "has a monitor that is not a valid HOST or HOST:PORT")
+
+    def _read_object(self, manifest: YamlValue) -> None:
+        """Read one Kubernetes object."""
+        fields = _get_fields(manifest)
+        name = _get_fields(fields.get("metadata")).get("name")
+        if not (fields.get("apiVersion") and fields.get("kind") and name):
+            self._add_error(manifest, "has an object without apiVersion, kind or metadata.name")
+        elif fields["kind"] == "StorageClass":
+            self._check_class_schema(fields)
+            provisioner = fields.get("provisioner")
+            if isinstance(provisioner, str) and provisioner.endswith("rbd.csi.ceph.com"):
+                self._read_parameters(fields.get("parameters"), "`parameters`")
+
+    def _check_class_schema(self, fields: Mapping[str, YamlValue]) -> None:
+        """Add an error for each common mistake for which the API server refuses a StorageClass."""
+        for name, value in fields.items():
+            if name not in _STORAGE_CLASS_FIELDS:
+                self._add_error(name, "has a field that a StorageClass does not have")
+            elif name == "apiVersion" and value != "storage.k8s.io/v1":
+                self._add_error(name, "has an apiVersion other than storage.k8s.io/v1")
+            elif name == "allowVolumeExpansion" and _is_string(value):
+                self._add_error(name, "has a string where a boolean is expected")
+        metadata = _get_fields(fields["metadata"])
+        for section in (fields.get("parameters"), *map(metadata.get, ("annotations", "labels"))):
+            for name, value in _get_fields(section).items():
+                if value != "" and not _is_string(value):
+                    self._add_error(name, "has a value that must be a string in quotes")
+
+    def _read_parameters(self, section: YamlValue | None, title: str) -> None:
+        """Read the parameters of a StorageClass, or the chart's section that becomes one."""
+        fields = _get_fields(section)
+        cluster_id = self._read_string(fields.get("clusterID"), "clusterID", section, title)
+        self._class_cluster_ids.append(cluster_id)
+        # The chart's section has a default pool.
+        needs_pool = not (fields.get("create") or fields.get("topologyConstrainedPools"))
+        if needs_pool or fields.get("pool"):
+            self._pools.append(self._read_string(fields.get("pool"), "pool", section, title))
+        if data_pool := fields.get("dataPool"):
+            self._data_pools.append(self._read_string(data_pool, "dataPool", section, title))
+
+    def _read_string(
+        self, value: YamlValue | None, name: str, section: YamlValue | None, title: str
+    ) -> str:
+        """Return a setting that must be filled in, or add an error and return an empty string."""
+        if value is None:
+            self._add_error(section, f"has no {name} in {title}")
+        elif value == "":
+            self._add_error(value, f"has an empty {name}")
+        elif isinstance(value, YamlScalar) and value.is_string:
+            if match := _PLACEHOLDER.search(value):
+                self._placeholders.add((value.line, match[0]))
+            return str(value)
+        else:
+            self._add_error(value, f"has a {name} that must be a string in quotes")
+        return ""
+
+    def _add_error(self, value: YamlValue | None, problem: str) -> None:
+        """Add an error, with the line of the value if that is known."""
+        while value and isinstance(value, list):
+            value = value[0]
+        if isinstance(value, YamlMapping) and value.entries:
+            value = value.entries[0][0]
+        line = f":{value.line}" if isinstance(value, YamlScalar) else ""
+        self._errors.append(f"{self._path}{line} {problem}")
+
+    def _build_file(self, used: Sequence[YamlMapping]) -> CsiConfigFile:
+        """Search all settings that are in use for placeholders, and return the result."""
+        suspected_lines = set()
+        for name, value in _walk_scalars(used, lambda mapping: mapping.resolve().items()):
+            if name in _KEY_NAMES and value:
+                self._key_setting_lines.add(value.line)
+            elif _CERTAIN_PLACEHOLDER.fullmatch(value):
+                self._placeholders.add((value.line, str(value)))
+            elif _PLACEHOLDER.search(value):
+                suspected_lines.add(value.line)
+        suspected_lines -= {line for line, _ in self._placeholders}
+        if suspected_lines:
+            lines = join_abbreviated([f"line {line}" for line in sorted(suspected_lines)])
+            self._warnings.append(f"{self._path} may still have a placeholder at {lines}")
+        return CsiConfigFile(
+            self._path,
+            placeholders=tuple(sorted(self._placeholders)),
+            cluster_ids=(*self._cluster_ids, *self._class_cluster_ids),
+            class_cluster_ids=tuple(self._class_cluster_ids),
+            endpoints=tuple(self._monitors),
+            key_setting_lines=tuple(sorted(self._key_setting_lines)),
+            pools=tuple(filter(None, self._pools)),
+            data_pools=tuple(filter(None, self._data_pools)),
+            errors=tuple(dict.fromkeys(self._errors)),
+            warnings=tuple(self._warnings),
+        )

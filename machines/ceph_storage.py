@@ -43,7 +43,7 @@ def start_storage() -> None:
         _start_manager()
         _start_osd()
         run_ceph("osd", "pool", "create", POOL, "1")
-        _HOST.wait_until("active pool", _is_pool_active, timeout=_TIMEOUT_SECONDS)
+        wait_for_placement_groups(active=True)
         _HOST.check_output("rbd", "pool", "init", POOL, timeout=_TIMEOUT_SECONDS)
 
 
@@ -135,8 +135,37 @@ def _create_keyring(entity: str, caps: dict[str, str]) -> str:
     return run_ceph("auth", "get-or-create", entity, *arguments) + "\n"
 
 
-def _is_pool_active() -> bool:
-    """Return whether the manager reports that every placement group is active."""
-    status = json.loads(run_ceph("status", "--format=json"))
-    states = [entry["state_name"] for entry in status["pgmap"].get("pgs_by_state", [])]
-    return bool(states) and all(state.startswith("active") for state in states)
+def wait_for_placement_groups(*, active: bool) -> None:
+    """Wait until the manager reports that all placement groups are active, or that one is not."""
+
+    def has_state() -> bool:
+        groups = json.loads(run_ceph("status", "--format=json"))["pgmap"]
+        states = [entry["state_name"] for entry in groups.get("pgs_by_state", [])]
+        is_current = groups["num_pools"] == len(run_ceph("osd", "pool", "ls").splitlines())
+        are_active = all(state.startswith("active") for state in states)
+        return is_current and bool(states) and are_active == active
+
+    description = "active pool" if active else "inactive placement group"
+    _HOST.wait_until(description, has_state, timeout=_TIMEOUT_SECONDS)
+
+
+def wait_for_pool(*, full: bool) -> None:
+    """Wait until Ceph has marked the pool as full, or has removed that mark."""
+
+    def has_state() -> bool:
+        pools = json.loads(run_ceph("osd", "dump", "--format=json"))["pools"]
+        flags = next(pool["flags_names"] for pool in pools if pool["pool_name"] == POOL)
+        return ("full" in flags.split(",")) == full
+
+    _HOST.wait_until("full pool" if full else "writable pool", has_state, timeout=_TIMEOUT_SECONDS)
+
+
+def set_driver_caps(caps: dict[str, str]) -> None:
+    """Replace the capabilities of the driver's user."""
+    arguments = [word for pair in caps.items() for word in pair]
+    run_ceph("auth", "caps", f"client.{DRIVER_USER}", *arguments)
+
+
+def get_key(user: str) -> str:
+    """Return the key of one of the lab's Ceph users."""
+    return run_ceph("auth", "get-key", f"client.{user}")

@@ -19,6 +19,7 @@ from machines import (
     faults,
     gateway_plan,
     lab,
+    network,
     planted_secrets,
     suite,
     topology,
@@ -39,6 +40,10 @@ _GATES: Final = (*expectations.F1_MEASURED_GATES, "F2.enc-i", "F2.pre", "F2.enc-
 _WRONG_FSID: Final = "7d0c5b1e-42aa-4f6b-8c39-5e1d2a6f9b07"
 _CREATE_TIMEOUT_SECONDS: Final = 20
 """A client waits forever for an OSD that it cannot reach. A healthy call takes about a second."""
+_KEY_PATH: Final = "/etc/ceph/driver.key"
+_GREEN: Final = {ALL_GATES: PASS | ATTESTED, "F2.pre": ATTESTED}
+_LOGIN_WARNING: Final = "login and capabilities are untested until F2.bound"
+_PLACEMENT_GROUPS: Final = "placement groups"
 
 
 @contextmanager
@@ -91,6 +96,105 @@ def _merge_wrong_fsid() -> Iterator[None]:
         ceph_storage.merge_csi_settings(ceph_storage.run_ceph("fsid"))
 
 
+@contextmanager
+def _lower_switch_mtu() -> Iterator[None]:
+    """Let the switch silently drop large frames to and from the gateway's Ceph interface."""
+    network.set_bridge_port_mtu(topology.CEPH_INTERFACE, 1400)
+    try:
+        yield
+    finally:
+        network.set_bridge_port_mtu(topology.CEPH_INTERFACE, 1500)
+
+
+@contextmanager
+def _replace_pool(rule: str = "replicated_rule", *, active: bool = True) -> Iterator[None]:
+    """Replace the pool with one that has this CRUSH rule, and has had no `rbd pool init`."""
+    pool = ceph_storage.POOL
+    with _rename_pool():
+        ceph_storage.run_ceph("osd", "pool", "create", pool, "1", "1", "replicated", rule)
+        try:
+            ceph_storage.wait_for_placement_groups(active=active)
+            yield
+        finally:
+            ceph_storage.run_ceph("osd", "pool", "rm", pool, pool, "--yes-i-really-really-mean-it")
+    ceph_storage.wait_for_placement_groups(active=True)
+
+
+@contextmanager
+def _select_no_osd() -> Iterator[None]:
+    """Replace the pool with one whose CRUSH rule selects no OSD."""
+    ceph_storage.run_ceph("osd", "crush", "add-bucket", "empty", "root")
+    ceph_storage.run_ceph("osd", "crush", "rule", "create-replicated", "no-osd", "empty", "host")
+    with _replace_pool("no-osd", active=False):
+        yield
+
+
+@contextmanager
+def _require_two_replicas() -> Iterator[None]:
+    """Replace the pool with one that needs more OSDs than the lab has."""
+    with _replace_pool():
+        for setting in ("size", "min_size"):
+            ceph_storage.run_ceph("osd", "pool", "set", ceph_storage.POOL, setting, "2")
+        ceph_storage.wait_for_placement_groups(active=False)
+        yield
+
+
+@contextmanager
+def _lower_limit(command: Sequence[str], low: str, default: str) -> Iterator[None]:
+    """Set one of Ceph's limits so low that the pool is full."""
+    ceph_storage.run_ceph(*command, low)
+    try:
+        ceph_storage.wait_for_pool(full=True)
+        yield
+    finally:
+        ceph_storage.run_ceph(*command, default)
+        ceph_storage.wait_for_pool(full=False)
+
+
+@contextmanager
+def _fill_osd() -> Iterator[None]:
+    """Make the OSD full. It raises the full ratio to the other two, so they are lowered too."""
+    defaults = {"set-nearfull-ratio": "0.85", "set-backfillfull-ratio": "0.9"}
+    low = "0.000001"
+    try:
+        for command in defaults:
+            ceph_storage.run_ceph("osd", command, low)
+        with _lower_limit(("osd", "set-full-ratio"), low, "0.95"):
+            yield
+    finally:
+        for command, default in defaults.items():
+            ceph_storage.run_ceph("osd", command, default)
+
+
+@contextmanager
+def _change_osd_caps(osd_caps: str) -> Iterator[None]:
+    """Give the driver's user these capabilities on the OSDs."""
+    caps = ceph_storage.CAPS_BY_USER[ceph_storage.DRIVER_USER]
+    ceph_storage.set_driver_caps(caps | {"osd": osd_caps})
+    try:
+        yield
+    finally:
+        ceph_storage.set_driver_caps(caps)
+
+
+@contextmanager
+def _change_key(change: Callable[[str], str]) -> Iterator[None]:
+    """Give the Secret and `rbd create` a changed copy of the driver's key."""
+    key = ceph_storage.get_key(ceph_storage.DRIVER_USER)
+    _install_key(change(key))
+    try:
+        yield
+    finally:
+        _install_key(key)
+
+
+def _install_key(key: str) -> None:
+    """Put the key into the Secret, and into the file from which `rbd create` reads it."""
+    ceph_secret.recreate_ceph_secret(key)
+    for worker in topology.WORKERS:
+        Container(worker).write_file(_KEY_PATH, key, mode=0o600)
+
+
 @dataclass(frozen=True, slots=True)
 class Case:
     """A state of Ceph, and what the gates and `rbd create` must do in it.
@@ -98,8 +202,9 @@ class Case:
     Attributes:
         arrange: Returns a context manager within which Ceph is in this state.
         gates: The allowed verdicts, as in `Expectation`.
-        expected_text: A text that the run must print.
-        creates_images: Whether `rbd create` succeeds on the workers.
+        expected_text: A text that the run must print. If `rbd create` fails although the gates
+            are green, this is the warning about it.
+        creates_images: Whether `rbd create` succeeds on the workers, or None if that varies.
         fsid: The fsid that the operator attests, unless it is Ceph's own.
     """
 
@@ -107,7 +212,7 @@ class Case:
     arrange: Callable[[], AbstractContextManager[None]]
     gates: Mapping[str, frozenset[str]]
     expected_text: str = ""
-    creates_images: bool = False
+    creates_images: bool | None = False
     fsid: str = ""
 
 
@@ -135,13 +240,46 @@ CASES: Final = (
         creates_images=True,
         fsid=_WRONG_FSID,
     ),
-    # This case comes last, so that it also shows that the others were undone.
+    Case("pool-not-initialized", _replace_pool, _GREEN, creates_images=True),
+    # Only large messages are lost, so the creation of an image may succeed although writes hang.
+    Case("mtu-black-hole", _lower_switch_mtu, {"F1.e": FAIL}, "MTU", creates_images=None),
     Case(
-        "healthy",
-        nullcontext,
-        {ALL_GATES: PASS | ATTESTED, "F2.pre": ATTESTED},
-        creates_images=True,
+        "quota-reached",
+        partial(
+            _lower_limit, ("osd", "pool", "set-quota", ceph_storage.POOL, "max_objects"), "1", "0"
+        ),
+        {"F2.pre": FAIL},
+        "has reached its quota",
     ),
+    Case("osd-full", _fill_osd, {"F2.pre": FAIL}, "is full or paused"),
+    Case("min-size", _require_two_replicas, {"F2.pre": FAIL}, "too few OSDs are up"),
+    Case("pgs-inactive", _select_no_osd, _GREEN, f"Ceph has inactive {_PLACEMENT_GROUPS}"),
+    Case(
+        "caps-other-pool",
+        partial(_change_osd_caps, "profile rbd pool=other"),
+        _GREEN,
+        _LOGIN_WARNING,
+    ),
+    Case(
+        "caps-read-only",
+        partial(_change_osd_caps, f"profile rbd-read-only pool={ceph_storage.POOL}"),
+        _GREEN,
+        _LOGIN_WARNING,
+    ),
+    Case(
+        "wrong-key",
+        partial(_change_key, lambda _: ceph_secret.CEPH_USER_KEY),
+        _GREEN,
+        _LOGIN_WARNING,
+    ),
+    Case(
+        "truncated-key",
+        partial(_change_key, lambda key: key[:-3]),
+        {"F2.pre": FAIL},
+        "userKey cannot be decoded",
+    ),
+    # This case comes last, so that it also shows that the others were undone.
+    Case("healthy", nullcontext, _GREEN, creates_images=True),
 )
 
 
@@ -156,10 +294,10 @@ def verify_ceph_storage(folder: Path, step: Callable[[str], AbstractContextManag
     if not is_ready:
         return
     for case in CASES:
-        outcome = "succeeds" if case.creates_images else "fails"
+        outcome = {True: "succeeds", False: "fails", None: "may hang"}[case.creates_images]
         with step(f"{case.name}: `rbd create` {outcome}, and the gates have the right verdicts"):
             _verify_case(case, folder)
-    with step("the suite's Ceph user cannot create an image, and its key is in no report"):
+    with step("the suite's Ceph user cannot create an image, and no key is in a report"):
         _verify_suite_user(folder)
 
 
@@ -185,7 +323,7 @@ def _pass_earlier_gates(folder: Path) -> None:
     run("encryption", expectations.ENCRYPTION_STATUS_SELECTION)
     # Timestamps have whole seconds, so only a Secret from a later second proves the order.
     time.sleep(1)
-    ceph_secret.recreate_ceph_secret()
+    _install_key(ceph_storage.get_key(ceph_storage.DRIVER_USER))
 
 
 def _verify_case(case: Case, folder: Path) -> None:
@@ -208,7 +346,7 @@ def _verify_case(case: Case, folder: Path) -> None:
 
 def check_case(case: Case, result: suite.SuiteRun, statuses: Mapping[str, int]) -> list[str]:
     """Return how the run, and each worker's exit status of `rbd create`, differ from the case."""
-    must_be_green = not any(statuses.values()) and not case.fsid
+    must_be_green = FAIL not in case.gates.values()
     expectation = Expectation(
         case.name,
         selection=(),
@@ -220,13 +358,15 @@ def check_case(case: Case, result: suite.SuiteRun, statuses: Mapping[str, int]) 
     problems += [
         f"{worker}: `rbd create` unexpectedly exited with status {status}"
         for worker, status in statuses.items()
-        if (status == 0) != case.creates_images
+        if case.creates_images not in {None, status == 0}
     ]
+    if case.creates_images and _PLACEMENT_GROUPS in result.output:
+        problems.append("the run warns about the placement groups of a Ceph that works")
     return problems
 
 
 def _verify_suite_user(folder: Path) -> None:
-    """Raise unless the suite's user can only read, and its key has stayed on the workers."""
+    """Raise unless the suite's user can only read, and no user's key is in a report."""
     user = ceph_storage.SUITE_USER
     worker = topology.WORKERS[0]
     # F2.d runs these two commands, but that gate needs the driver.
@@ -235,7 +375,11 @@ def _verify_suite_user(folder: Path) -> None:
     Container(worker).check_output("rbd", "trash", "ls", "--all", *options)
     if _create_image(worker, user) == 0:
         raise UnexpectedResultError(f"client.{user} has created an image, but may only read")
-    keys = {f"the key of client.{user}": ceph_storage.run_ceph("auth", "get-key", f"client.{user}")}
+    # Without its last characters, a key also matches the truncated copy.
+    keys = {
+        f"the key of client.{name}": ceph_storage.get_key(name)[:-4]
+        for name in ceph_storage.CAPS_BY_USER
+    }
     if leaks := planted_secrets.check_no_secrets_leaked(folder, keys):
         raise UnexpectedResultError("\n".join(leaks))
 
@@ -244,5 +388,8 @@ def _create_image(worker: Machine, user: str = ceph_storage.DRIVER_USER) -> int:
     """Try to create an image with a new name from this worker, and return the exit status."""
     image = f"{ceph_storage.POOL}/{uuid.uuid4()}"
     create = ["rbd", "--id", user, "create", "--size=1G", "--image-feature=layering", image]
+    if user == ceph_storage.DRIVER_USER:
+        # The driver also passes the Secret's key in a file.
+        create += ["--keyring=/dev/null", f"--keyfile={_KEY_PATH}"]
     argv = ["timeout", "--kill-after=2", str(_CREATE_TIMEOUT_SECONDS), *create]
     return Container(worker).run(argv, timeout=2 * _CREATE_TIMEOUT_SECONDS).returncode

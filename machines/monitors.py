@@ -88,6 +88,7 @@ osd objectstore = memstore
 osd pool default size = 1
 osd pool default pg autoscale mode = off
 osd erasure code plugins =
+mon allow pool delete = true
 mon data avail warn = 0
 mon data avail crit = 0
 log file =

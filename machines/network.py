@@ -69,6 +69,12 @@ def attach_interface(init_pid: int, interface: str, bridge: str) -> None:
     _run_ip(fabric, "link", "set", f"plugged-{interface}", "master", bridge, "up")
 
 
+def set_bridge_port_mtu(interface: str, mtu: int) -> None:
+    """Set the MTU of the bridge's port for an interface that `attach_interface` has added."""
+    fabric = get_namespace_pid(FABRIC_NAMESPACE)
+    _run_ip(fabric, "link", "set", f"plugged-{interface}", "mtu", str(mtu))
+
+
 def get_bridge(machine: topology.Machine) -> str:
     """Return the bridge of the network in which the machine has its address."""
     return CEPH_BRIDGE if machine.lan == topology.CEPH_LAN else LAN_BRIDGE

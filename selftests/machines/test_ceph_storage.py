@@ -9,6 +9,7 @@ from rke2_acceptance.components.ceph.csi.settings import CSI_CONFIG_PATHS, parse
 
 CASES = {case.name: case for case in ceph_verification.CASES}
 GREEN = SuiteRun(0, {"F1.c": "PASS", "F2.pre": "ATTESTED"}, [], "")
+INACTIVE = SuiteRun(0, GREEN.verdicts, [], "Ceph has inactive placement groups")
 NO_POOL = SuiteRun(1, {"F1.c": "PASS", "F2.pre": "FAIL"}, [], "Ceph has no pool")
 WRONG_FSID = SuiteRun(1, {"F2.pre": "FAIL"}, [], "the clusterID is not Ceph's fsid")
 
@@ -33,6 +34,9 @@ def test_the_suite_parses_the_drivers_settings():
         ("healthy", GREEN, (0, 0), True),
         ("healthy", GREEN, (0, 124), False),
         ("healthy", NO_POOL, (0, 0), False),
+        ("healthy", INACTIVE, (0, 0), False),
+        ("pgs-inactive", INACTIVE, (124, 124), True),
+        ("pgs-inactive", GREEN, (124, 124), False),
         ("no-pool", NO_POOL, (2, 2), True),
         ("no-pool", NO_POOL, (0, 0), False),
         ("no-pool", GREEN, (2, 2), False),
@@ -43,3 +47,7 @@ def test_the_suite_parses_the_drivers_settings():
 def test_the_gates_must_agree_with_rbd_create(name, result, statuses, agrees):
     by_worker = dict(zip(("first", "second"), statuses, strict=True))
     assert (ceph_verification.check_case(CASES[name], result, by_worker) == []) is agrees
+
+
+def test_every_case_in_which_rbd_create_fails_requires_a_message():
+    assert all(case.creates_images or case.expected_text for case in CASES.values())

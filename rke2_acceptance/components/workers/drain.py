@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from msgspec import convert
+
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -13,6 +15,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Fix,
     combine_findings,
 )
+from rke2_acceptance.cluster.queries.kube.workloads import Workload
 from rke2_acceptance.cluster.queries.query import Observer, Query, by_request, query
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -31,8 +34,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.kube.model import OwnerReference
     from rke2_acceptance.cluster.queries.kube.pods import Pod
-    from rke2_acceptance.cluster.queries.kube.workloads import Budget, Workload
+    from rke2_acceptance.cluster.queries.kube.workloads import Budget
 
 _MAX_LISTED_PODS: Final = 3
 _MAX_TEXT_LENGTH: Final = 160
@@ -136,6 +140,54 @@ def _is_excluded_by_own_rules(pod: Pod) -> bool:
         if not _CLOSED_NODE_PATTERN.search(reason)
     ]
     return bool(reasons) and all(map(_PLACEMENT_RULE_PATTERN.search, reasons))
+
+
+class _InferredWorkload(Workload, frozen=True):
+    """A controller that is known only from its pods, such as an operator's custom resource."""
+
+    @property
+    def kind_and_name(self) -> str:
+        """Return its name in the form `Cluster namespace/name`."""
+        return sanitize(f"{self.kind} {self}", _MAX_TEXT_LENGTH)
+
+
+def infer_other_controllers(pods: Iterable[Pod]) -> tuple[Workload, ...]:
+    """Return the controllers outside the `apps` API, each wanting as many pods as it has now.
+
+    Custom resources state their replicas in no common way, so their pods are counted by the UID of
+    the owner.
+    """
+    owners: dict[str, OwnerReference] = {}
+    replicas: dict[str, list[Pod]] = {}
+    for pod in list_evictable_pods(pods):
+        owner = pod.controller
+        if owner and not (_is_stock_workload(owner) or pod.deleting or _is_task(pod)):
+            owners[owner.uid] = owner
+            replicas.setdefault(owner.uid, []).append(pod)
+    return tuple(_infer_workload(owner, replicas[uid]) for uid, owner in owners.items())
+
+
+def _infer_workload(owner: OwnerReference, replicas: Sequence[Pod]) -> Workload:
+    """Return a workload that stands for the owner of these pods."""
+    fields = {
+        "kind": owner.kind,
+        "metadata": {"namespace": replicas[0].namespace, "name": owner.name, "uid": owner.uid},
+        "spec": {"replicas": len(replicas)},
+        "status": {"readyReplicas": sum(pod.healthy for pod in replicas)},
+    }
+    return convert(fields, _InferredWorkload)
+
+
+def _is_stock_workload(owner: OwnerReference) -> bool:
+    """Return whether the owner is one of Kubernetes' own, whose replicas can be read."""
+    is_custom_resource = "." in owner.api_version
+    return owner.kind in {"Deployment", "ReplicaSet", "StatefulSet"} and not is_custom_resource
+
+
+def _is_task(pod: Pod) -> bool:
+    """Return whether the pod runs to completion, so that its owner need not replace it."""
+    is_job = pod.controller is not None and pod.controller.kind == "Job"
+    return is_job or pod.restart_policy != "Always"
 
 
 def _list_replicas(
@@ -246,8 +298,7 @@ def _find_pod_controllers(
     """
     by_uid, owners, unknown = {controller.uid: controller for controller in controllers}, {}, []
     for pod in pods:
-        # A Job's pods run to completion, so their number means nothing here.
-        if (owner := pod.controller) is None or owner.kind == "Job":
+        if (owner := pod.controller) is None or _is_task(pod):
             continue
         # The pods that a connectivity test leaves behind serve nobody, and are tied to each other.
         if pod.namespace.startswith(CILIUM_TEST_NAMESPACE_PREFIX):

@@ -18,7 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
     check_all,
     format_findings,
 )
-from rke2_acceptance.cluster.queries.kube.workloads import Budgets, Controllers
+from rke2_acceptance.cluster.queries.kube.workloads import Budgets, Controllers, Workload
 from rke2_acceptance.cluster.queries.milestones import DRAINING
 from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.results import excerpt
@@ -35,6 +35,7 @@ from rke2_acceptance.components.workers.drain import (
     check_replicas_returned,
     describe_pods_with_emptydir,
     format_pod_names,
+    infer_other_controllers,
     list_evictable_pods,
     list_waiting_replicas,
     require_all_replicas_ready,
@@ -106,6 +107,7 @@ class WorkerDrain(WorkerDrill):
         self.first_server = cluster.api_servers[0]
         self.pods_to_evict: tuple[Pod, ...] = ()
         self._waiting_replicas: tuple[Pod, ...] = ()
+        self._other_controllers: tuple[Workload, ...] = ()
         self.drain_step: Step
         self.deadline: Deadline
 
@@ -121,9 +123,7 @@ class WorkerDrain(WorkerDrill):
             self._check_other_workers_available,
             lambda: check_node_schedulable(self.nodes.node_object(target), target),
             lambda: check_pods_have_controllers(self.pods.on_node(target), target),
-            lambda: require_all_replicas_ready(
-                self.pods.on_node(target), self.controllers.all_controllers()
-            ),
+            self._require_replicas_ready,
         )
         self.pods_to_evict = list_evictable_pods(
             context.or_placeholder(lambda: self.pods.on_node(target), self.pods_to_evict)
@@ -147,6 +147,16 @@ class WorkerDrain(WorkerDrill):
             undo_failed=f"could not confirm that {target.name} is schedulable again",
         )
         return target
+
+    def _require_replicas_ready(self) -> Findings:
+        """Raise `InconclusiveError` if replicas are missing, and remember those of operators."""
+        pods = self.pods.on_node(self.target)
+        self._other_controllers = infer_other_controllers(self.pods.via_api().pods)
+        return require_all_replicas_ready(pods, self._list_controllers())
+
+    def _list_controllers(self) -> tuple[Workload, ...]:
+        """Return the current workloads, and the other owners of pods as before the drain."""
+        return (*self.controllers.all_controllers(), *self._other_controllers)
 
     def _check_other_workers_available(self) -> Findings:
         """Return findings unless other nodes can take the drained node's pods.
@@ -271,7 +281,7 @@ class WorkerDrain(WorkerDrill):
 
     def _check_rescheduled(self) -> Findings:
         """Return findings for missing replicas, and remember those that wait for the uncordon."""
-        controllers = self.controllers.all_controllers()
+        controllers = self._list_controllers()
         pods = self.pods.via_api().pods
         self._waiting_replicas = list_waiting_replicas(self.pods_to_evict, controllers, pods)
         return check_all(
@@ -308,7 +318,7 @@ class WorkerDrain(WorkerDrill):
         self.context.wait_and_report(
             lambda: check_replicas_returned(
                 self._waiting_replicas,
-                self.controllers.all_controllers(),
+                self._list_controllers(),
                 self.pods.via_api().pods,
                 self.target,
             ),

@@ -22,7 +22,12 @@ from rke2_acceptance.lab.api.objects import (
 from rke2_acceptance.lab.api.protocol import StatusError
 from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster import events
-from rke2_acceptance.lab.cluster.pod_index import is_pod_finished, is_pod_ready
+from rke2_acceptance.lab.cluster.containers import get_container_command
+from rke2_acceptance.lab.cluster.pod_index import (
+    get_controller_reference,
+    is_pod_finished,
+    is_pod_ready,
+)
 from rke2_acceptance.lab.cluster.scheduler import get_unschedulable_reason
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.components.nodes import taints
@@ -147,6 +152,34 @@ def _create_pod(world: World, owner: KubeObject, name: str = "", **spec: str) ->
         events.record_event(world, world.objects, owner, "FailedCreate", message, source=source)
     else:
         world.objects.put(pod)
+
+
+def replace_drained_operator_pod(world: World, pod: KubeObject) -> None:
+    """Recreate a custom resource's pod that has left a cordoned node, as its operator would."""
+    reference = get_controller_reference(pod)
+    if not reference or "." not in reference.get("apiVersion", ""):
+        return
+    spec = copy_json(pod["spec"])
+    node = world.objects.peek("Node", "", spec.pop("nodeName", ""))
+    is_task = spec.get("restartPolicy", "Always") != "Always"
+    if is_task or not get_nested_field(node, "spec.unschedulable"):
+        return
+    for container in spec["containers"]:
+        # A scenario's pod runs without a command, whereas the shell of a new one would exit.
+        if get_container_command(pod, container["name"]) == ("sh",):
+            container["command"] = ["sleep", "86400"]
+    metadata = pod["metadata"]
+    owner = {
+        "apiVersion": reference["apiVersion"],
+        "kind": reference["kind"],
+        "metadata": {
+            "namespace": metadata["namespace"],
+            "name": reference["name"],
+            "uid": reference.get("uid", ""),
+        },
+        "spec": {"template": {"metadata": metadata, "spec": spec}},
+    }
+    _create_pod(world, owner, metadata["name"])
 
 
 def _build_owned_object(

@@ -110,6 +110,7 @@ def _handle_pod_change(world: World, pod: KubeObject, *, deleted: bool) -> None:
     store, (_, namespace, name) = world.objects, get_object_key(pod)
     if deleted:
         kubelet.handle_pod_removal(world, pod)
+        controllers.replace_drained_operator_pod(world, pod)
     elif pod["spec"].get("nodeName"):
         kubelet.handle_bound_pod_change(world, pod)
         cni = world.layout.cni

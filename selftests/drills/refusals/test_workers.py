@@ -498,3 +498,37 @@ def test_with_another_cni_every_daemonset_must_return_but_no_other_pod():
     ) as end:
         run(hosts.build_drill(WorkerReboot))
     assert "kube-system/web" not in str(end.value)
+
+
+@pytest.mark.parametrize("kind", ["Cluster", "StatefulSet"])
+class TestPodOfAnOperator:
+    @pytest.fixture(autouse=True)
+    def _change_owner(self, hosts, kind):
+        (owner,) = hosts.relay["metadata"]["ownerReferences"]
+        owner.update(apiVersion="example.com/v1", kind=kind, name="db", uid="db")
+
+    def test_it_may_move_to_another_worker(self, hosts):
+        run(hosts.build_drill(WorkerDrain))
+        assert hosts.changes == WHOLE_DRAIN
+
+    def test_it_must_be_ready_before_the_drain(self, hosts):
+        hosts.relay["status"]["containerStatuses"][0]["ready"] = False
+        drill = hosts.build_drill(WorkerDrain)
+        assert_not_started(hosts, drill, InconclusiveError, "db has 0 of 1 replicas ready")
+
+    def drain_without_replacement(self, hosts):
+        def drain():
+            hosts.cordon(DRAINED)
+            hosts.kubernetes.remove("relay-1")
+
+        hosts.effects[DRAIN] = drain
+        run(hosts.build_drill(WorkerDrain))
+
+    def test_it_must_be_replaced(self, hosts, kind):
+        with pytest.raises(CheckFailedError, match=f"{kind} kube-system/db has 0 of 1 replicas"):
+            self.drain_without_replacement(hosts)
+
+    def test_a_task_need_not_be_replaced(self, hosts):
+        hosts.relay["spec"]["restartPolicy"] = "Never"
+        self.drain_without_replacement(hosts)
+        assert hosts.changes == WHOLE_DRAIN

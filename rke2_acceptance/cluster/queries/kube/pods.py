@@ -133,6 +133,7 @@ class Pod:
     empty_dir_volumes: tuple[str, ...] = ()
     images: tuple[str, ...] = ()
     tolerations: tuple[Toleration, ...] = ()
+    restart_policy: str = "Always"
 
     @property
     def finished(self) -> bool:
@@ -299,6 +300,7 @@ def _convert_pod(pod: PodObject) -> Pod:
         ),
         controller=pod.controller,
         tolerations=spec.tolerations,
+        restart_policy=spec.restart_policy,
         images=(
             *(container.image for container in spec.containers),
             *(container.image for container in status.container_statuses),

@@ -25,6 +25,10 @@ GATES: tuple[Gate, ...] = (
             "it is run with --timeout"
         ),
         requires=frozenset({Part.AGENTS}),
+        extra_demands=(
+            "Beforehand, all workers are schedulable, and each pod to evict has a controller "
+            "whose replicas are Ready, so that the drain takes no workload down for good."
+        ),
     ),
     Gate(
         id="W-2",
@@ -41,5 +45,9 @@ GATES: tuple[Gate, ...] = (
         needs_authorization=True,
         depends_on=("W-1",),
         requires=frozenset({Part.AGENTS}),
+        extra_demands=(
+            "rke2-agent is enabled, or it would not start again, and the node keeps its machine "
+            "ID and Node object, or it was replaced instead of rebooted."
+        ),
     ),
 )

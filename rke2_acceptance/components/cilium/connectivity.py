@@ -34,6 +34,7 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, shorten
 from rke2_acceptance.components.cilium.connectivity_history import (
@@ -485,13 +486,19 @@ def _describe_missing_report(report: ConnectivityReport) -> Finding:
             f"exited with status {report.rc} without a report",
             Diagnose("kubectl get pods -A"),
         )
-    return Finding(
+    finding = Finding(
         f"`{TEST_COMMAND}` {problem}",
         details=details,
         hint=hint,
         symptom_of=[Cause.HUBBLE_RELAY] if not report.tests else [],
         may_be_effect=True,
     )
+    if report.tests or not report.old_namespaces:
+        return finding
+    # The CLI reuses the pods of an earlier test, and its setup also counts the dead ones.
+    command = f"kubectl delete namespace {' '.join(report.old_namespaces)}"
+    repair = Fix(f"remove the pods of the earlier test: {command}", Effect.CHANGES_ETCD)
+    return Finding(finding, fix=[repair])
 
 
 def _check_test_results(report: ConnectivityReport) -> Iterator[str]:

@@ -171,3 +171,14 @@ def test_a_filter_is_a_cause_of_its_own():
     )
     causes = {finding.cause for finding in check_connectivity_passed(report)}
     assert causes == {"something filters the connectivity tests"}
+
+
+@pytest.mark.parametrize(
+    ("namespaces", "tests", "is_offered"),
+    [(("cilium-test-1",), (), True), ((), (), False), (("cilium-test-1",), ("health",), False)],
+)
+def test_a_failed_setup_offers_to_delete_an_old_namespace(namespaces, tests, is_offered):
+    report = ConnectivityReport(rc=1, tests=tests, old_namespaces=namespaces)
+    with pytest.raises(InconclusiveError) as error:
+        check_connectivity_passed(report)
+    assert ("kubectl delete namespace cilium-test-1" in str(error.value)) is is_offered

@@ -25,6 +25,7 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.cluster.queries.assertions import collect_failures
 from rke2_acceptance.cluster.queries.findings import wait_for
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import (
     after_restart_policy,
@@ -337,6 +338,11 @@ def assert_csi_rolled_out(rollouts: Rollouts, wait: Wait, cluster: Cluster) -> N
 def assert_bastion_set_up(setup: BastionState, cluster: Cluster) -> None:
     """Assert that the bastion has its checkout, its tools and a current kubeconfig."""
     require_no_findings(bastion.check_bastion_setup(setup, cluster))
+
+
+def record_bastion_warnings(record: Record, setup: BastionState, cluster: Cluster) -> None:
+    """Record what is unusual about the bastion's setup, but does no harm."""
+    record_warnings(record, bastion.list_bastion_warnings(setup, cluster))
 
 
 def summarize_bastion(setup: BastionState) -> dict[str, Any]:

@@ -52,7 +52,8 @@ FIND = (
     r"'pre-addons-fase6*' \)"
 )
 STATUS = f"KUBECONFIG={KUBECONFIG} timeout 30 ~/bin/cilium status -o json --interactive=false"
-LIST = f"KUBECONFIG={KUBECONFIG} ~/bin/helm list -A -a -o json"
+RELEASE_STATES = "--deployed --failed --pending --superseded --uninstalled --uninstalling"
+LIST = f"KUBECONFIG={KUBECONFIG} ~/bin/helm list -A {RELEASE_STATES} -o json"
 DAEMONSETS = "/apis/apps/v1/daemonsets"
 ENDPOINTS = "/apis/cilium.io/v2/ciliumendpoints"
 CONFIG = "/api/v1/namespaces/kube-system/configmaps/cilium-config"

@@ -86,8 +86,14 @@ def test_helm_lists_every_release_in_every_state():
     world = world_at("e", ("cilium-release", {"status": "pending-upgrade"}))
     rows = parse_helm_releases(run_supported(world, installed.LIST).out)
     assert [release.status for release in rows if release.name == "cilium"] == ["pending-upgrade"]
-    output = run_supported(world, installed.LIST.replace(" -a ", " ")).out
+    output = run_supported(world, installed.LIST.replace(installed.RELEASE_STATES, "")).out
     assert "cilium" not in {release.name for release in parse_helm_releases(output)}
+
+
+def test_helm_4_understands_the_same_command():
+    world = world_at("e", ("ops-tool-version", {"tool": "helm", "version": "v4.0.1"}))
+    releases = parse_helm_releases(run_supported(world, installed.LIST).out)
+    assert "cilium" in {release.name for release in releases}
 
 
 def test_helm_fails_if_the_api_is_unreachable():

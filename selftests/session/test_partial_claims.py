@@ -54,7 +54,9 @@ def test_without_hubble_the_log_does_not_claim_it(tmp_path):
     (log_file,) = reports.glob("lab*/apply-log.jsonl")
     lines = map(json.loads, log_file.read_text().splitlines())
     (record,) = (line for line in lines if line["kind"] == "gate" and line["gate"] == "E.7")
-    assert record["title"] == "Cilium has the pinned chart, VXLAN and the designed pool"
+    assert (
+        record["title"] == "Cilium has the pinned chart, VXLAN and no pool outside the pod network"
+    )
     assert record["summary"] == record["title"]
     assert record["title"] in result.text
     assert "kube-proxy ran before Cilium" in result.text

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.cluster.queries.findings import Level, get_level
+from rke2_acceptance.cluster.queries.polling import cilium_start_policy
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium import connectivity
 from rke2_acceptance.components.cilium import hubble as hubble_checks
@@ -14,6 +15,7 @@ from rke2_acceptance.components.cilium.lan import (
     CiliumLan,
     check_tunnel_in_use,
     list_tunnel_sources,
+    wait_for_tunnel_probes,
 )
 from rke2_acceptance.components.cilium.status import (
     check_agent_on_every_node,
@@ -47,10 +49,12 @@ if TYPE_CHECKING:
     then=assert_cilium_rolled_out_after_start,
 )
 def test_cilium_status_is_good_on_every_node(
+    *,
     cilium_status: CiliumStatus,
     cilium_lan: CiliumLan,
     nodes: Nodes,
     cluster: Cluster,
+    wait: Wait,
     record: Record,
 ) -> None:
     """Runbook D2: `cilium status --wait` → all agents ready, Hubble Ok/Enabled.
@@ -64,7 +68,8 @@ def test_cilium_status_is_good_on_every_node(
     check_softly(check_cilium_status, status, registered, cluster)
     check_softly(check_agent_on_every_node, status, cluster)
     # E.5 tested the tunnel before the workers joined.
-    tunnel = cilium_lan.tunnel()
+    policy = cilium_start_policy(cluster.limits)
+    tunnel = wait_for_tunnel_probes(cilium_lan.tunnel.polling(), wait, policy)
     record("tunnel tested from", list_tunnel_sources(tunnel))
     findings = check_tunnel_in_use(tunnel, cluster)
     record("remarks", [finding for finding in findings if get_level(finding) is Level.WARN])

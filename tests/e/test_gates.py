@@ -14,6 +14,7 @@ from rke2_acceptance.api import (
     require_no_findings,
 )
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.polling import cilium_start_policy
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
@@ -27,11 +28,14 @@ from rke2_acceptance.components.cilium.lan import (
     wait_for_agent_probes,
 )
 from rke2_acceptance.components.cilium.release import (
+    check_agents_prove_installation,
     check_cilium_installation,
     check_network_before_cilium,
     check_no_other_cni,
     describe_pre_install_evidence,
     list_cilium_objects,
+    list_possible_cni_warnings,
+    list_release_warnings,
     summarize_cilium_installation,
 )
 from rke2_acceptance.components.cilium.status import check_cilium_status, summarize_cilium_status
@@ -53,6 +57,7 @@ from ..helpers import (
     exclude_replaced_pods,
     get_hosts_json_path,
     join_words,
+    record_bastion_warnings,
     record_left_out,
     record_pod_nodes,
     record_unneeded_tools,
@@ -117,6 +122,7 @@ def test_the_bastion_is_provisioned(
         assert hosts_json.is_file, f"hosts.json is not a regular file, expected one at {path}"
         assert hosts_json.size > 0, f"hosts.json is empty, expected the inventory at {path}"
     record("provisioning", facts)
+    record_bastion_warnings(record, setup, cluster)
     assert_bastion_set_up(setup, cluster)
     tools = join_words(f"{name} {version}" for name, version in facts["versions"].items())
     record(
@@ -149,6 +155,7 @@ def test_nothing_but_kube_proxy_came_before_cilium(
     record("before Cilium", evidence)
     state = evidence if cilium else "Cilium is not installed"
     record("observed", f"None of the DaemonSets belongs to another CNI. {state}.")
+    record_warnings(record, list_possible_cni_warnings(all_daemonsets))
     check_softly(check_no_other_cni, all_daemonsets)
     check_softly(
         check_network_before_cilium, cilium, pod_list, cluster, current_verdicts, statement
@@ -279,6 +286,9 @@ def test_each_pod_has_its_endpoint(
         f"Of {count} on the pod network, none lacks a required CiliumEndpoint or shares an "
         f"address. The check exempted {exempt}.",
     )
+    if not pod_network.publishes_endpoints:
+        warning = "CiliumEndpoints are disabled, so only the pods' addresses were checked"
+        record_warnings(record, [warning])
     require_no_findings(check_pods_have_endpoints(pod_network, cluster))
 
 
@@ -296,6 +306,10 @@ def test_cilium_is_installed_as_designed(
     record("installed", summary)
     require_no_findings(check_cilium_installation(installation, cluster))
     assert_cilium_rolled_out_after_start(rollouts, wait, cluster)
-    releases = join_words(f"{name} ({state})" for name, state in summary["releases"].items())
+    if warnings := list_release_warnings(installation):
+        record_warnings(record, warnings)
+        require_no_findings(check_agents_prove_installation(rollouts.cilium.refresh()))
+    states = (f"{name} ({state})" for name, state in summary["releases"].items())
+    releases = join_words(states, "no release of Cilium")
     settings = join_words(f"{key} to {value}" for key, value in summary["cilium-config"].items())
     record("observed", [f"Helm lists {releases}.", f"cilium-config sets {settings}."])

@@ -25,11 +25,21 @@ from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumEndpoint
 from rke2_acceptance.cluster.queries.kube.model import parse_list, parse_unique_list
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
-from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.cluster.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    require_known,
+    value_or_unknown,
+)
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, format_omitted, sanitize
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
+from rke2_acceptance.components.cilium.release import (
+    build_cilium_config_request,
+    parse_cilium_config,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -70,7 +80,9 @@ def parse_ciliumnodes(text: str) -> dict[str, CiliumNode]:
 
 def _convert_node(item: CiliumNodeObject) -> CiliumNode:
     """Return the view of a CiliumNode, or raise `ParseError` if a pod CIDR is not a network."""
-    cidrs = item.spec.ipam.pod_cidrs
+    ipam = item.spec.ipam
+    # The IPAM mode `multi-pool` lists a node's ranges by pool.
+    cidrs = [cidr for pool in ipam.pools.allocated for cidr in pool.cidrs] or ipam.pod_cidrs
     try:
         ipv4 = tuple(cidr for cidr in map(ip_network, cidrs) if isinstance(cidr, IPv4Network))
     except ValueError:
@@ -165,8 +177,22 @@ class CiliumEndpoints(Observer):
         paths = PodObject.path, CiliumEndpoint.path
         requests = [objects.build_list_request(self.cluster, path) for path in paths]
         (pods, endpoints), nodes = yield requests, self.observer_for(CiliumNodes).by_name.subquery()
+        by_name = value_or_unknown(
+            lambda: objects.parse_response(endpoints, parse_cilium_endpoints)
+        )
+        are_disabled = False
+        if isinstance(by_name, Unknown) or not by_name:
+            are_disabled = yield from self._query_endpoints_disabled()
         running = objects.parse_response(pods, parse_running_pods)
-        return PodNetwork(running, objects.parse_response(endpoints, parse_cilium_endpoints), nodes)
+        if are_disabled:
+            return PodNetwork(running, {}, nodes, publishes_endpoints=False)
+        return PodNetwork(running, require_known(by_name), nodes)
+
+    def _query_endpoints_disabled(self) -> Query[bool]:
+        """Return whether Cilium's configuration is known to turn CiliumEndpoints off."""
+        response = yield build_cilium_config_request(self.cluster)
+        config = value_or_unknown(lambda: objects.parse_response(response, parse_cilium_config))
+        return not isinstance(config, Unknown) and config.get("disable-endpoint-crd") == "true"
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +220,7 @@ class PodNetwork:
     pods: list[RunningPod]
     endpoints: dict[str, Endpoint]
     nodes: dict[str, CiliumNode]
+    publishes_endpoints: bool = True  # False if Cilium is configured to create none
 
     @property
     def pod_cidrs_by_node(self) -> list[tuple[str, tuple[IPv4Network, ...]]]:
@@ -316,7 +343,8 @@ def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) 
         )
     details = [] if ipv4 else ["it has no IPv4 address"]
     if (endpoint := network.endpoints.get(pod.name)) is None:
-        details.append("it has no CiliumEndpoint")
+        if network.publishes_endpoints:
+            details.append("it has no CiliumEndpoint")
     elif endpoint.uid and pod.uid and endpoint.uid != pod.uid:
         details.append("its CiliumEndpoint belongs to an earlier pod with the same name")
     elif set(endpoint.addresses) != set(pod.addresses):

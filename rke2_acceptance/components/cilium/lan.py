@@ -26,14 +26,16 @@ from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.nodes import build_node_list_request, parse_nodes
 from rke2_acceptance.cluster.queries.kube.pods import parse_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
-from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
-from rke2_acceptance.components.cilium.release import CONFIG_MAP_NAME, parse_cilium_config
+from rke2_acceptance.components.cilium.release import (
+    build_cilium_config_request,
+    parse_cilium_config,
+)
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
 
@@ -49,9 +51,17 @@ HUBBLE_PORT: Final = 4244
 _MAX_LISTED_NODES: Final = 6
 _MAX_TUNNEL_SOURCES: Final = 16
 """Each agent reports on every node, so reading all agents costs the square of their number."""
+_FIRST_PROBE_TIMEOUT_FACTOR: Final = 2
+"""A new node's first result can take two intervals, and an interval is 154 s with six nodes."""
 _VXLAN_PORT: Final = 8472
 _GENEVE_PORT: Final = 6081
 _AGENT_CAUSES: Final = (Cause.CILIUM_AGENT.on(), "E.3 {node}")
+_ENABLE_HEALTH_CHECKING: Final = Fix(
+    "Only these probes test the tunnel. Set `endpointHealthChecking.enabled: true` in Cilium's "
+    "Helm values, upgrade the release, and restart the agents.",
+    Effect.CHANGES_ETCD,
+    Effect.STOPS,
+)
 _NOT_LISTENING_HINT: Final = (
     "nothing listens on that port: is that node's agent Ready, is `enable-hubble` true?"
 )
@@ -106,7 +116,7 @@ class CiliumLan(Observer):
         return LanConnectivity(ports, reports, other_nodes)
 
     @query
-    def tunnel(self) -> Query[tuple[int, LanConnectivity] | Unknown | None]:
+    def tunnel(self) -> Query[TunnelResult]:
         """Return the tunnel's UDP port and the agents' probes, or None with native routing."""
         without_hubble = replace(self.cluster, parts=self.cluster.parts - {Part.HUBBLE})
         response, lan = yield (
@@ -168,6 +178,11 @@ class LanConnectivity:
         """Return the names of all registered nodes."""
         return (*self.agents, *self.other_nodes)
 
+    @property
+    def reporting_nodes(self) -> list[str]:
+        """Return the names of the nodes whose agents have reported their probes."""
+        return [name for name, health in self.agents.items() if not isinstance(health, Unknown)]
+
     def iter_probes(self) -> Iterator[tuple[str, str, EndpointProbe | None]]:
         """Yield (source, target, probe) from each agent that reported to each other node.
 
@@ -176,6 +191,10 @@ class LanConnectivity:
         for source, target in product(self.agents, self.nodes):
             if source != target and not isinstance(health := self.agents[source], Unknown):
                 yield source, target, health.nodes.get(target)
+
+
+TunnelResult = tuple[int, LanConnectivity] | Unknown | None
+"""The tunnel's UDP port with the agents' probes, or None if Cilium uses no tunnel."""
 
 
 def check_lan_allows_cilium(lan: LanConnectivity, cluster: Cluster) -> Findings:
@@ -194,13 +213,14 @@ def wait_for_agent_probes(
     An agent probes every minute or two and reports its previous result until then. An agent that
     has just started has no results yet.
     """
-    last, description = sample(), "each agent reaches the endpoint of each other node"
+    last = _wait_for_first_probes(sample(), sample, wait, policy)
+    description = "each agent reaches the endpoint of each other node"
 
     def resample() -> bool:
         nonlocal last
         return _is_settled(last := sample())
 
-    if not _is_settled(last):
+    if _has_failures(last):
         # The caller checks the last sample, even if the wait timed out.
         with suppress(AssertionError):
             wait(
@@ -214,15 +234,63 @@ def wait_for_agent_probes(
     return last
 
 
+def wait_for_tunnel_probes(
+    sample: Callable[[], TunnelResult], wait: Wait, policy: WaitPolicy
+) -> TunnelResult:
+    """Return the state of the tunnel once every node has been probed, or the wait has timed out."""
+    tunnel = sample()
+    if not isinstance(tunnel, tuple):
+        return tunnel
+    port, first = tunnel
+
+    def sample_probes() -> LanConnectivity:
+        latest = sample()
+        return latest[1] if isinstance(latest, tuple) else first
+
+    return port, _wait_for_first_probes(first, sample_probes, wait, policy)
+
+
+def _wait_for_first_probes(
+    lan: LanConnectivity, sample: Callable[[], LanConnectivity], wait: Wait, policy: WaitPolicy
+) -> LanConnectivity:
+    """Poll until a probe has failed or all have a result, and return the last usable sample."""
+
+    def is_decided() -> bool:
+        return _has_failures(lan) or not any(_list_pending_probes(lan))
+
+    def resample() -> bool:
+        nonlocal lan
+        latest = sample()
+        # An agent that no longer answers has not finished its probes.
+        if set(latest.reporting_nodes) >= set(lan.reporting_nodes) or _has_failures(latest):
+            lan = latest
+        return is_decided()
+
+    if not is_decided():
+        # The caller checks the last sample, even if the wait timed out.
+        with suppress(AssertionError):
+            wait(
+                resample,
+                bool,
+                within=_FIRST_PROBE_TIMEOUT_FACTOR * policy.within,
+                every=policy.every,
+                description="each agent has probed each other node",
+                shared="first probes",
+            )
+    return lan
+
+
+def _has_failures(lan: LanConnectivity) -> bool:
+    """Return whether a Hubble port is not open, or a probe through the tunnel has failed."""
+    return any(_check_hubble_ports_open(lan)) or any(_check_tunnels(lan))
+
+
 def _is_settled(lan: LanConnectivity) -> bool:
     """Return whether every Hubble port is open and no probe is missing, failed or pending.
 
     Problems that waiting cannot fix, such as disabled health checking, count as settled.
     """
-    return not any(_check_hubble_ports_open(lan)) and not any(
-        probe is None or probe.failed or (probe.address and probe.pending)
-        for _, _, probe in lan.iter_probes()
-    )
+    return not _has_failures(lan) and not any(_list_pending_probes(lan))
 
 
 def summarize_lan_connectivity(lan: LanConnectivity) -> dict[str, Any]:
@@ -260,10 +328,12 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
         )
 
 
-def check_tunnel_in_use(
-    tunnel: tuple[int, LanConnectivity] | Unknown | None, cluster: Cluster
-) -> Findings:
-    """Return the nodes that the tunnel does not reach, and a warning if it was not fully tested."""
+def check_tunnel_in_use(tunnel: TunnelResult, cluster: Cluster) -> Findings:
+    """Return the nodes that the tunnel does not reach, or a warning if it cannot be tested.
+
+    Raises:
+        InconclusiveError: No probe has failed, but one has no result yet.
+    """
     if tunnel is None or len(cluster.nodes) == 1:
         return ()
     findings: Findings = ()
@@ -271,7 +341,7 @@ def check_tunnel_in_use(
         reason = tunnel.reason
     else:
         port, lan = tunnel
-        findings = tuple(_check_tunnels(lan, port))
+        findings = combine_findings(_check_tunnels(lan, port), _list_pending_probes(lan))
         reason = next(_list_inconclusive_reasons(lan, cluster), "")
     if findings or not reason:
         return findings
@@ -279,12 +349,12 @@ def check_tunnel_in_use(
     return (Finding(f"the tunnel was not checked between all nodes: {brief}", level=Level.WARN),)
 
 
-def list_tunnel_sources(tunnel: tuple[int, LanConnectivity] | Unknown | None) -> list[str]:
+def list_tunnel_sources(tunnel: TunnelResult) -> list[str]:
     """Return the nodes whose agents have reported their probes of the tunnel."""
     if tunnel is None or isinstance(tunnel, Unknown):
         return []
     _, lan = tunnel
-    return [name for name, health in lan.agents.items() if not isinstance(health, Unknown)]
+    return lan.reporting_nodes
 
 
 def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Finding]:
@@ -336,22 +406,24 @@ def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterat
             message = f"the agent reports its node as {excerpt(health.local_node)}"
             yield Finding(message, where=source, hint=Diagnose("kubectl get ciliumnodes"))
     for source, target, probe in lan.iter_probes():
-        build_finding = partial(Finding, where=source, hint="wait for its next probe")
+        if probe and not probe.address:
+            yield Finding(
+                f"the agent knows no endpoint of {target}: endpoint health checking is off",
+                where=source,
+                diagnose=[f"{SHOW_CILIUM_CONFIG} | grep endpoint-health-checking"],
+                fix=[_ENABLE_HEALTH_CHECKING],
+            )
+    yield from _list_pending_probes(lan)
+
+
+def _list_pending_probes(lan: LanConnectivity) -> Iterator[Finding]:
+    """Yield a message for each probe whose first result an agent has yet to publish."""
+    for source, target, probe in lan.iter_probes():
+        build_finding = partial(
+            Finding, where=source, hint="wait for its next probe", may_be_effect=True
+        )
         if probe is None:
-            yield build_finding(f"the agent does not know {target} yet", may_be_effect=True)
-        elif not probe.address:
-            message = f"the agent knows no endpoint of {target}: endpoint health checking is off"
-            yield build_finding(
-                message, hint=Diagnose(f"{SHOW_CILIUM_CONFIG} | grep endpoint-health-checking")
-            )
-        elif probe.pending:
-            yield build_finding(
-                f"the agent has not probed {target} with {' and '.join(probe.pending)} yet",
-                may_be_effect=True,
-            )
-
-
-def build_cilium_config_request(cluster: Cluster) -> KubeGet:
-    """Return the request for the options of a running Cilium."""
-    path = f"/api/v1/namespaces/kube-system/configmaps/{CONFIG_MAP_NAME}"
-    return KubeGet(path, cluster.limits.kubectl)
+            yield build_finding(f"the agent does not know {target} yet")
+        elif probe.address and probe.pending:
+            protocols = " and ".join(probe.pending)
+            yield build_finding(f"the agent has not probed {target} with {protocols} yet")

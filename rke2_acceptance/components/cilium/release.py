@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from functools import partial
+from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.kube.pods import PodList
     from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
+    from rke2_acceptance.components.pods.rollouts import Rollout
 
 PRE_INSTALL_GATE: Final = "E.1"
 LAST_GATE_BEFORE_CILIUM: Final = "F6-2R"
@@ -61,19 +63,27 @@ It stops a server only if there is neither a CNI DaemonSet nor a CiliumNode. Run
 invalidates its verdict.
 """
 
-# This matches whole words of a name or an image path, such as `rke2-canal`, `calico/node` or
-# `rancher/hardened-flannel`. Weave's other products are not CNIs.
-_OTHER_CNI_NAMES = re.compile(
+# Weave's other products are not CNIs, and Multus only calls the primary CNI.
+_OTHER_CNI: Final = (
     r"(?:^|[-_./])(?:canal|flannel|calico|weave-?(?:net|kube|npc)|antrea|kube-router|kube-ovn|"
-    r"ovn(?:kube)?|multus|kindnet|kindnetd|romana|contiv|aws-node|amazon-k8s-cni|azure-cni)"
-    r"(?:$|[-_./])"
+    r"ovn(?:kube)?|kindnetd?|romana|contiv|aws-node|amazon-k8s-cni|azure-cni)"
 )
+# This matches the name or the image of a CNI's agent, such as `rke2-canal` or `calico/node`.
+_OTHER_CNI_AGENT = re.compile(
+    rf"{_OTHER_CNI}(?:[-/](?:node|agent|ds|cni|vswitch|ubuntu|amd64|arm64))*$"
+)
+_RESEMBLES_OTHER_CNI = re.compile(rf"{_OTHER_CNI}(?:$|[-_./])")
 
 RELEASE_NAME = "cilium"
 CONFIG_MAP_NAME = "cilium-config"
 _CILIUM_CHART = re.compile(r"cilium-v?[0-9]")
 _POD_POOL_KEY: Final = "cluster-pool-ipv4-cidr"
-_MAX_LISTED_RELEASES: Final = 6
+_CLUSTER_POOL_MODE: Final = "cluster-pool"
+_DEFAULT_NODE_MASK_SIZE: Final = 24
+# Helm 3 hides some states by default, and Helm 4 has no `--all`. Both have these flags.
+_LIST_ALL_RELEASES: Final = (
+    "list -A --deployed --failed --pending --superseded --uninstalled --uninstalling"
+)
 _EXPECTED_CONFIG: Final = {
     "routing-mode": "tunnel",
     "tunnel-protocol": "vxlan",
@@ -112,8 +122,18 @@ def check_no_other_cni(daemonsets: Sequence[DaemonSet]) -> Findings:
             fix=[get_repair("H25.other-cni")],
         )
         for daemonset in daemonsets
-        if (reason := _detect_other_cni(daemonset))
+        if (reason := _detect_other_cni(daemonset, _OTHER_CNI_AGENT))
     )
+
+
+def list_possible_cni_warnings(daemonsets: Sequence[DaemonSet]) -> list[str]:
+    """Return a warning for each DaemonSet whose name or image only resembles another CNI's."""
+    return [
+        f"check that DaemonSet {excerpt(str(daemonset))} is not another CNI: {excerpt(reason)}"
+        for daemonset in daemonsets
+        if (reason := _detect_other_cni(daemonset, _RESEMBLES_OTHER_CNI))
+        and not _detect_other_cni(daemonset, _OTHER_CNI_AGENT)
+    ]
 
 
 def check_network_before_cilium(
@@ -175,12 +195,12 @@ def _has_passed(verdicts: Mapping[str, Verdict], gate: str) -> bool:
     return verdicts.get(gate) is Verdict.PASS
 
 
-def _detect_other_cni(daemonset: DaemonSet) -> str:
+def _detect_other_cni(daemonset: DaemonSet, pattern: re.Pattern[str]) -> str:
     """Return why the DaemonSet looks like another CNI, or "" if it does not."""
-    if _OTHER_CNI_NAMES.search(daemonset.name):
+    if pattern.search(daemonset.name):
         return f"its name is {daemonset.name}"
     for image in daemonset.images:
-        if _OTHER_CNI_NAMES.search(_get_image_repository(image)):
+        if pattern.search(_get_image_repository(image)):
             return f"its image is {image}"
     return ""
 
@@ -195,20 +215,30 @@ def _get_image_repository(image: str) -> str:
     return parent + slash + name.partition(":")[0]
 
 
+def _build_helm_command(cluster: Cluster) -> str:
+    """Return the start of a Helm command on the bastion."""
+    kubeconfig = commands.get_kubeconfig_path(cluster)
+    return f"KUBECONFIG={kubeconfig} {commands.get_tool_path(cluster, 'helm')}"
+
+
+def build_cilium_config_request(cluster: Cluster) -> KubeGet:
+    """Return the request for the options of a running Cilium."""
+    path = f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/configmaps/{CONFIG_MAP_NAME}"
+    return KubeGet(path, cluster.limits.kubectl)
+
+
 class CiliumRelease(Observer):
     """Queries for Cilium's Helm release and ConfigMap."""
 
     @query
     def installation(self) -> Query[CiliumInstallation]:
         """Return all Helm releases and Cilium's configuration. Either may be `Unknown`."""
-        cluster, timeout = self.cluster, self.cluster.limits.kubectl
-        helm = (
-            f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} "
-            f"{commands.get_tool_path(cluster, 'helm')} list -A -a"
-        )
+        cluster = self.cluster
+        command = f"{_build_helm_command(cluster)} {_LIST_ALL_RELEASES} -o json"
+        timeout = cluster.limits.command + cluster.limits.kubectl
         helm_result, config = yield (
-            HostCommand(cluster.admin_host, f"{helm} -o json", cluster.limits.command + timeout),
-            KubeGet(f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/configmaps/{CONFIG_MAP_NAME}", timeout),
+            HostCommand(cluster.admin_host, command, timeout),
+            build_cilium_config_request(cluster),
         )
         releases = parse_or_unknown(helm_result, parse_helm_releases)
         return CiliumInstallation(
@@ -239,7 +269,7 @@ class CiliumInstallation:
 
 
 def parse_helm_releases(text: str) -> tuple[HelmRelease, ...]:
-    """Parse the output of `helm list -A -a -o json`, which may be an empty list."""
+    """Parse the output of `helm list -o json`, which may be an empty list."""
     return require_unique(as_json(list[HelmRelease])(text), "a release", str)
 
 
@@ -254,7 +284,7 @@ def parse_cilium_config(text: str) -> dict[str, str]:
 def check_cilium_installation(installation: CiliumInstallation, cluster: Cluster) -> Findings:
     """Return a finding for each way in which Cilium's release or configuration is wrong.
 
-    There must be one deployed release of the pinned chart. It must use VXLAN and the inventory's
+    A release must have the pinned chart. Cilium must use VXLAN and addresses in the inventory's
     pod network. If the cluster has those parts, it must keep kube-proxy and enable Hubble.
     """
     unknown = list_unknown_reasons(installation.releases, installation.config)
@@ -267,55 +297,81 @@ def check_cilium_installation(installation: CiliumInstallation, cluster: Cluster
     )
 
 
+def list_release_warnings(installation: CiliumInstallation) -> list[str]:
+    """Return a warning if Helm has no record of a successful installation.
+
+    Cilium may still work: Argo CD keeps no release, and `helm --wait` can give up too early.
+    """
+    if isinstance(installation.releases, Unknown) or installation.config is None:
+        return []
+    releases = _list_cilium_releases(installation)
+    if not releases:
+        return ["Helm has no release of Cilium, so Helm cannot upgrade or uninstall it"]
+    return [
+        f"revision {excerpt(release.revision)} of Helm's release {excerpt(str(release))} has "
+        "failed; read its history before the next upgrade"
+        for release in releases
+        if release.status == "failed"
+    ]
+
+
+def check_agents_prove_installation(rollout: Rollout) -> Findings:
+    """Return findings unless the agents are available and show the version that is installed."""
+    hint = Diagnose(CILIUM_AGENT.hint)
+    premise = "Helm has no deployed release of Cilium"
+    agents = [daemonset for daemonset in rollout.daemonsets if daemonset.name == "cilium"]
+    if not agents or agents[0].available < agents[0].desired:
+        message = f"{premise}, and not all of its agents are available"
+        return (Finding(message, hint=hint, may_be_effect=True),)
+    if not rollout.versions:
+        raise InconclusiveError(Finding(f"{premise}, and no agent shows its version", hint=hint))
+    return ()
+
+
 def summarize_cilium_installation(installation: CiliumInstallation) -> dict[str, Any]:
     """Return Cilium's releases and the checked configuration keys, for the apply log."""
-    releases = (
-        ()
-        if isinstance(installation.releases, Unknown)
-        else _filter_cilium_releases(installation.releases)
-    )
     config = installation.config if isinstance(installation.config, dict) else {}
+    address_key = _POD_POOL_KEY if _uses_cluster_pool(config) else "ipam"
     return {
         "releases": {
             str(release): f"{release.chart}, {release.status}, revision {release.revision}"
-            for release in releases
+            for release in _list_cilium_releases(installation)
         },
         CONFIG_MAP_NAME: {
-            key: config.get(key, "not set") for key in (*_EXPECTED_CONFIG, _POD_POOL_KEY)
+            key: config.get(key, "not set") for key in (*_EXPECTED_CONFIG, address_key)
         },
     }
 
 
-def _filter_cilium_releases(releases: tuple[HelmRelease, ...]) -> tuple[HelmRelease, ...]:
-    """Return the Helm releases that have Cilium's chart or release name."""
-    return tuple(
+def _list_cilium_releases(installation: CiliumInstallation) -> list[HelmRelease]:
+    """Return the releases with Cilium's chart or name, without those that have been replaced."""
+    if isinstance(installation.releases, Unknown):
+        return []
+    releases = [
         release
-        for release in releases
+        for release in installation.releases
         if _CILIUM_CHART.match(release.chart) or release.name == RELEASE_NAME
-    )
+    ]
+    return [release for release in releases if release.status != "uninstalled"] or releases
 
 
 def _check_helm_release(installation: CiliumInstallation, cluster: Cluster) -> Iterator[Finding]:
-    """Yield findings unless kube-system/cilium is the only release, deployed and as pinned."""
+    """Yield findings for a release that is duplicated, misnamed, unfinished or not as pinned."""
     if isinstance(installation.releases, Unknown):
         return
-    releases, pinned = (
-        _filter_cilium_releases(installation.releases),
-        cluster.versions.get(RELEASE_NAME),
-    )
-    helm = f"on {cluster.admin_host}: helm"
-    build_finding = partial(Finding, hint=Diagnose(f"{helm} list -A -a"))
-    if len(releases) != 1:
-        details = [
-            excerpt(f"{release} ({release.chart})")
-            for release in releases or installation.releases[:_MAX_LISTED_RELEASES]
-        ]
-        count = f"{len(releases)} releases" if releases else "no release"
+    releases = _list_cilium_releases(installation)
+    pinned = cluster.versions.get(RELEASE_NAME)
+    helm = f"on {cluster.admin_host}: {_build_helm_command(cluster)}"
+    build_finding = partial(Finding, hint=Diagnose(f"{helm} {_LIST_ALL_RELEASES}"))
+    if len(releases) > 1:
         yield build_finding(
-            f"Helm has {count} of Cilium",
+            f"Helm has {len(releases)} releases of Cilium",
             expected="expected 1",
-            details=details,
-            may_be_effect=not releases,
+            details=[excerpt(f"{release} ({release.chart})") for release in releases],
+        )
+    if not releases and installation.config is None:
+        yield build_finding(
+            "Helm has no release of Cilium", expected="expected 1", may_be_effect=True
         )
     for release in releases:
         name = excerpt(str(release))
@@ -323,7 +379,7 @@ def _check_helm_release(installation: CiliumInstallation, cluster: Cluster) -> I
             yield build_finding(
                 f"Cilium is release {name}", expected=f"expected {SYSTEM_NAMESPACE}/{RELEASE_NAME}"
             )
-        if release.status != "deployed":
+        if release.status not in {"deployed", "failed"}:
             message = f"{name} is {excerpt(release.status)} at revision {excerpt(release.revision)}"
             hint = f"{helm} -n {SYSTEM_NAMESPACE} history {RELEASE_NAME}"
             yield Finding(message, expected="expected deployed", hint=Diagnose(hint))
@@ -347,17 +403,45 @@ def _check_config(installation: CiliumInstallation, cluster: Cluster) -> Iterato
             may_be_effect=True,
         )
     elif not isinstance(installation.config, Unknown):
-        for key, expected in (
-            _EXPECTED_CONFIG | {_POD_POOL_KEY: str(cluster.network.pods)}
-        ).items():
+        config = installation.config
+        for key, expected in _EXPECTED_CONFIG.items():
             if key in _PARTS_BY_CONFIG_KEY and not cluster.has(_PARTS_BY_CONFIG_KEY[key]):
                 continue
-            value = installation.config.get(key, "")
-            # The pool key is a space-separated list, which must have exactly one entry.
-            if (value.strip() if key == _POD_POOL_KEY else value) != expected:
-                observed = excerpt(value) if key in installation.config else "not set"
-                yield Finding(
-                    f"{key} is {observed}",
-                    expected=f"expected {expected}",
-                    hint=get_repair("H25.pod-cidr") if key == _POD_POOL_KEY else _CORRECT_VALUES,
-                )
+            if config.get(key) != expected:
+                observed = _describe_setting(config, key)
+                yield Finding(observed, expected=f"expected {expected}", hint=_CORRECT_VALUES)
+        # The other modes ignore the pool. E.6 checks the addresses that pods get in any mode.
+        if _uses_cluster_pool(config):
+            yield from _check_pod_pool(config, cluster)
+
+
+def _uses_cluster_pool(config: Mapping[str, str]) -> bool:
+    """Return whether Cilium takes the nodes' ranges from its own pool, which is the default."""
+    return (config.get("ipam") or _CLUSTER_POOL_MODE) == _CLUSTER_POOL_MODE
+
+
+def _describe_setting(config: Mapping[str, str], key: str) -> str:
+    """Return a phrase with the value of a key in cilium-config."""
+    return f"{key} is {excerpt(config[key]) if key in config else 'not set'}"
+
+
+def _check_pod_pool(config: Mapping[str, str], cluster: Cluster) -> Iterator[Finding]:
+    """Yield a finding unless the pool is inside the pod network and has a range for each node."""
+    build_finding = partial(
+        Finding, _describe_setting(config, _POD_POOL_KEY), hint=get_repair("H25.pod-cidr")
+    )
+    entries = config.get(_POD_POOL_KEY, "").replace(",", " ").split()
+    try:
+        pools = {IPv4Network(entry, strict=False) for entry in entries}
+    except ValueError:
+        pools = set()
+    if not pools or not all(pool.subnet_of(cluster.network.pods) for pool in pools):
+        yield build_finding(expected=f"expected ranges inside {cluster.network.pods}")
+        return
+    mask = config.get("cluster-pool-ipv4-mask-size", "")
+    mask_size = int(mask) if re.fullmatch(r"[0-9]{1,2}", mask) else _DEFAULT_NODE_MASK_SIZE
+    ranges = sum(2 ** (mask_size - pool.prefixlen) for pool in pools if pool.prefixlen <= mask_size)
+    if ranges < len(cluster.nodes):
+        yield build_finding(
+            expected=f"expected room for a /{mask_size} on each of {len(cluster.nodes)} nodes"
+        )

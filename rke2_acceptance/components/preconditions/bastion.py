@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -21,6 +21,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     check_all,
     combine_findings,
 )
@@ -55,9 +56,16 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.pins import format_pin_hint
 from rke2_acceptance.components.preconditions import checkouts
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
+from rke2_acceptance.components.preconditions.leftover_files import (
+    FileContents,
+    check_no_leftover_secret_files,
+    list_leftover_warnings,
+    query_file_contents,
+    query_leftover_secret_files,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.components.preconditions.checkouts import Checkout, NoCheckout
@@ -79,7 +87,6 @@ _FILE_NOT_FOUND_LINE = re.compile(r"stat: cannot .*: No such file or directory")
 _STAT_HEADER_LINE = re.compile(rb"[0-7]{1,4} \S+ [a-z ]+\n")
 _COPY_AGAIN_HINT = Fix("copy the kubeconfig from cp01 again (runbook 0 item 9)")
 
-_TMP_DIRECTORY: Final = "/tmp"  # noqa: S108
 _STAT_LINE = re.compile(
     r"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<changed>\d{1,12}) (?P<kind>[a-z ]+)\n?"
 )
@@ -161,15 +168,13 @@ def parse_tool_version(text: str, name: str) -> str:
 
 
 def check_tool_version(tool_version: ToolVersion, cluster: Cluster) -> Findings:
-    """Return a finding if the tool is missing, is not the pinned version, or is not Helm v3.
+    """Return a finding if the tool is missing or is not the pinned version.
 
-    The last condition applies only to Helm.
+    Helm must be v3, as the runbook says, unless the inventory pins a release of v4.
     """
-    name, version, pinned = (
-        tool_version.name,
-        require_known(tool_version.version),
-        cluster.versions.get(tool_version.name, ""),
-    )
+    name = tool_version.name
+    version = require_known(tool_version.version)
+    pinned = cluster.versions.get(name, "")
     hint = f"install {name} {pinned}".rstrip()
     finding = partial(
         Finding,
@@ -188,11 +193,12 @@ def check_tool_version(tool_version: ToolVersion, cluster: Cluster) -> Findings:
                 code=FindingCode.VERSION_PIN,
             ),
         )
-    if name == "helm" and not version.startswith("v3."):
+    if name == "helm" and not version.startswith(("v3.", "v4.") if pinned else "v3."):
+        repair = Fix("install helm v3")
+        if version.startswith("v4."):
+            repair = format_pin_hint(repair, name, version)
         expected = "the runbook needs Helm v3"
-        return (
-            finding(f"helm is {excerpt(version)}", expected=expected, hint=Fix("install helm v3")),
-        )
+        return (finding(f"helm is {excerpt(version)}", expected=expected, hint=repair),)
     return ()
 
 
@@ -262,37 +268,29 @@ def _summarize_kubeconfig(
     return KubeconfigSummary(admin.server, digests, mode, owner, admin.where)
 
 
-def _check_bastion_kubeconfig(
-    bastion_copy: KubeconfigSummary | Finding | Unknown,
-    server_copy: KubeconfigSummary | Unknown,
-    cluster: Cluster,
-) -> Findings:
-    """Return findings unless the bastion's kubeconfig is private, current and uses the VIP.
-
-    It is current if its certificates match those on the first server.
-    """
-    if isinstance(bastion_copy, Finding):
-        return (bastion_copy,)
+def _check_bastion_kubeconfig(state: BastionState, cluster: Cluster) -> Findings:
+    """Return findings unless the bastion's kubeconfig is private, current and uses the VIP."""
+    if isinstance(state.kubeconfig, Finding):
+        return (state.kubeconfig,)
     problems = (
-        ()
-        if isinstance(bastion_copy, Unknown)
-        else _check_kubeconfig_copy(bastion_copy, server_copy, cluster)
+        *_check_kubeconfig_copy(state.kubeconfig, cluster),
+        *_compare_certificates(state, cluster),
     )
     return combine_findings(
         (Finding(problem, where=cluster.admin_host) for problem in problems),
-        list_unknown_reasons(bastion_copy, server_copy),
+        list_unknown_reasons(state.kubeconfig, state.server_kubeconfig),
     )
 
 
 def _check_kubeconfig_copy(
-    bastion_copy: KubeconfigSummary, server_copy: KubeconfigSummary | Unknown, cluster: Cluster
+    bastion_copy: KubeconfigSummary | Unknown, cluster: Cluster
 ) -> Iterator[str]:
-    """Yield a finding for a wrong mode, a wrong server URL and each outdated certificate."""
-    path, vip = (
-        cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY),
-        bastion_kubeconfig.get_api_server_url(cluster),
-    )
-    if bastion_copy.mode != "600":
+    """Yield a finding for a wrong mode and for a wrong server URL."""
+    if isinstance(bastion_copy, Unknown):
+        return
+    path = cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY)
+    vip = bastion_kubeconfig.get_api_server_url(cluster)
+    if bastion_copy.mode not in bastion_kubeconfig.PRIVATE_MODES:
         hint = Fix(f"renew it if others could read it; on {cluster.admin_host}: chmod 600 {path}")
         yield Finding(
             f"{path} has mode {excerpt(bastion_copy.mode)}", expected="must be 600", hint=hint
@@ -302,15 +300,29 @@ def _check_kubeconfig_copy(
         yield Finding(
             message, expected="must be the VIP", hint=Fix(f"set `server: {vip}` in {path}")
         )
-    for certificate, digest in bastion_copy.digests.items():
-        if not isinstance(server_copy, Unknown) and digest != server_copy.digests[certificate]:
-            message = (
-                f"the kubeconfig has a different {certificate} than "
-                f"{cluster.first_control_plane.name}"
-            )
-            digests = f"SHA-256 {digest[:12]}…, now {server_copy.digests[certificate][:12]}…"
+
+
+def _compare_certificates(state: BastionState, cluster: Cluster) -> Iterator[Finding]:
+    """Yield a finding for each certificate that differs from the first server's.
+
+    Each server issues its own client certificate and renews it, so one that the API has accepted
+    is only a warning.
+    """
+    original = state.server_kubeconfig
+    if not isinstance(state.kubeconfig, KubeconfigSummary) or isinstance(original, Unknown):
+        return
+    path = cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY)
+    server = cluster.first_control_plane.name
+    for certificate, digest in state.kubeconfig.digests.items():
+        if digest == original.digests[certificate]:
+            continue
+        message = f"the kubeconfig has a different {certificate} than {server}"
+        if certificate == "CA" or isinstance(state.registered, Unknown):
+            digests = f"SHA-256 {digest[:12]}…, now {original.digests[certificate][:12]}…"
             reason = f"{path} was copied before the restore or a renewal"
             yield Finding(message, hint=_COPY_AGAIN_HINT, details=[digests, reason])
+        else:
+            yield Finding(f"{message}; it works, but may expire sooner", level=Level.WARN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -393,47 +405,6 @@ def _describe_origin(digest: str | Unknown, workstation_digest: str | Unknown | 
     return "not the same as the workstation's: rendered there, or changed since"
 
 
-def query_leftover_secret_files(observer: Observer) -> Query[dict[str, tuple[str, ...] | Unknown]]:
-    """Return the kubeconfigs and snapshots in the temporary directories, by host.
-
-    The hosts are the first server and the workstation.
-    """
-    cluster = observer.cluster
-    snapshot = cluster.names.get("etcd_snapshot", "pre-addons-fase6")
-    patterns = ("*kubeconfig*", "rke2.yaml*", f"{snapshot}*")
-    names = " -o ".join(f"-name {shlex.quote(pattern)}" for pattern in patterns)
-    predicates, workstation_directory = (
-        rf"-maxdepth 1 -type f \( {names} \)",
-        cluster.controller.get("tmp", _TMP_DIRECTORY),
-    )
-    results = yield {
-        # The trailing slash makes find follow a directory that is a symbolic link.
-        host: observer.command_on(host, f"find {shlex.quote(f'{directory}/')} {predicates}")
-        for host, directory in (
-            (cluster.first_control_plane.name, _TMP_DIRECTORY),
-            (WORKSTATION, workstation_directory),
-        )
-    }
-    return {
-        host: value_or_unknown(partial(files.read_found_paths, result))
-        for host, result in results.items()
-    }
-
-
-def check_no_leftover_secret_files(
-    paths_by_host: Mapping[str, tuple[str, ...] | Unknown],
-) -> Findings:
-    """Return a finding for each kubeconfig or snapshot that remains in a temporary directory."""
-    hint = "check that each leftover file was copied, then remove it: it gives full cluster access"
-    findings = (
-        Finding(f"{excerpt(path)} was left behind", where=host, hint=Fix(hint))
-        for host, paths in paths_by_host.items()
-        if not isinstance(paths, Unknown)
-        for path in paths
-    )
-    return combine_findings(findings, list_unknown_reasons(*paths_by_host.values()))
-
-
 @dataclass(frozen=True, slots=True)
 class BastionState:
     """The state of the bastion. Each part can be `Unknown` independently of the others.
@@ -450,6 +421,7 @@ class BastionState:
     leftovers: dict[str, tuple[str, ...] | Unknown]
     kubeconfig_location: str = ""  # `host:path`
     vip_url: str = ""  # the server that the kubeconfig must name
+    leftover_contents: FileContents = field(default_factory=dict)
 
 
 class Provisioning(Observer):
@@ -488,8 +460,11 @@ class Provisioning(Observer):
         )
         path = self.cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY, "")
         location = f"{self.cluster.admin_host}:{path}"
+        state = BastionState(*parts)
+        contents = yield from query_file_contents(self, state.leftovers)
         return replace(
-            BastionState(*parts),
+            state,
+            leftover_contents=contents,
             kubeconfig_location=location,
             vip_url=bastion_kubeconfig.get_api_server_url(self.cluster),
         )
@@ -506,10 +481,20 @@ def check_bastion_setup(state: BastionState, cluster: Cluster) -> Findings:
             checkouts.without_untracked_files(state.checkout)
         ),
         *(partial(check_tool_version, tool, cluster) for tool in state.tools),
-        lambda: _check_bastion_kubeconfig(state.kubeconfig, state.server_kubeconfig, cluster),
+        lambda: _check_bastion_kubeconfig(state, cluster),
         lambda: _check_servers_listed(require_known(state.registered), cluster),
-        lambda: check_no_leftover_secret_files(state.leftovers),
+        lambda: check_no_leftover_secret_files(state.leftovers, state.leftover_contents),
     )
+
+
+def list_bastion_warnings(state: BastionState, cluster: Cluster) -> list[str]:
+    """Return what is unusual about the bastion's setup, but does no harm."""
+    differences = _compare_certificates(state, cluster)
+    return [
+        *checkouts.list_untracked_file_warnings(state.checkout),
+        *(finding for finding in differences if finding.level is Level.WARN),
+        *list_leftover_warnings(state.leftover_contents),
+    ]
 
 
 def _check_servers_listed(registered_nodes: NodeList, cluster: Cluster) -> Findings:

@@ -15,7 +15,8 @@ from rke2_acceptance.cluster.queries.query import or_unknown, run_queries
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
-from rke2_acceptance.components.cilium.lan import HUBBLE_PORT, build_cilium_config_request
+from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
+from rke2_acceptance.components.cilium.release import build_cilium_config_request
 from rke2_acceptance.components.etcd.etcd import Etcd
 from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.components.nodes.rebuilt_host import advise_on_rebuilt_host

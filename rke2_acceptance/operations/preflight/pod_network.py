@@ -16,8 +16,10 @@ from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.cilium.lan import build_cilium_config_request
-from rke2_acceptance.components.cilium.release import parse_cilium_config
+from rke2_acceptance.components.cilium.release import (
+    build_cilium_config_request,
+    parse_cilium_config,
+)
 from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles
 from rke2_acceptance.components.nodes.yaml_file import YamlMapping, parse_yaml_file
 from rke2_acceptance.operations.preflight.path_plan import TCP, UDP, Port

@@ -4,7 +4,8 @@ import pytest
 
 from selftests.components.cilium.verdicts import expect
 from selftests.components.gate_runner import run_gate
-from selftests.components.installed import endpoint
+from selftests.components.installed import ENDPOINTS, endpoint
+from selftests.components.world import Reply
 
 
 def get_endpoint(world, name="coredns-1"):
@@ -126,3 +127,26 @@ def test_an_endpoint_that_comes_a_moment_later_is_waited_for(world):
     world.endpoints.remove(late)
     world.later(10, lambda: world.endpoints.append(late))
     expect(world, "E.6", "PASS")
+
+
+@pytest.mark.parametrize("has_definition", [True, False])
+def test_with_endpoints_disabled_only_the_addresses_are_checked(world, has_definition):
+    world.endpoints.clear()
+    if not has_definition:
+        world.bodies = {ENDPOINTS: Reply("404 page not found", rc=404)}
+    expect(world, "E.6", "FAIL" if has_definition else "UNKNOWN")
+
+    world.config["disable-endpoint-crd"] = "true"
+    assert "disabled" in expect(world, "E.6", "PASS").facts["remarks"][0]
+
+    move_pod(world, "10.64.5.7")
+    world.endpoints.clear()
+    expect(world, "E.6", "FAIL", "10.64.5.7")
+
+
+@pytest.mark.parametrize("gate", ["E.6", "D2.ciliumnodes"])
+@pytest.mark.parametrize(("cidr", "verdict"), [("10.64.0.0/24", "PASS"), ("10.0.0.0/24", "FAIL")])
+def test_the_ranges_of_multi_pool_mode_are_checked(world, gate, cidr, verdict):
+    allocated = [{"pool": "default", "cidrs": [cidr]}]
+    world.ciliumnodes["rke-cp01"]["spec"]["ipam"] = {"pools": {"allocated": allocated}}
+    expect(world, gate, verdict)

@@ -1,14 +1,17 @@
 """Tests of E.5, which checks the Hubble port and the tunnel between all pairs of nodes."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from selftests.components import gate_runner
 from selftests.components.cilium.verdicts import expect
 from selftests.components.installed import agent, build_cilium_world, build_port_probe_command, view
 from selftests.components.joined import WORKERS
 from selftests.components.texts import CPS
 from selftests.components.world import Reply
+from tests.d2 import test_cilium
 
 BAD = {"lastProbed": "2026-11-30T11:58:23Z", "status": "Connection timed out"}
 GOOD = {"lastProbed": "2026-11-30T11:58:23Z", "latency": 203847}
@@ -165,3 +168,27 @@ def test_an_agents_next_probe_is_waited_for(world, probes):
     world.later(90, lambda: world.probe("rke-cp01", "rke-cp03", http=GOOD, icmp=GOOD))
     outcome = expect(world, "E.5", "PASS")
     assert 90 <= outcome.waited < 110
+
+
+@pytest.mark.parametrize("gate", ["E.5", "D2.status"])
+class TestFirstProbe:
+    @pytest.fixture(autouse=True)
+    def _join_node(self, world, monkeypatch):
+        test = test_cilium.test_cilium_status_is_good_on_every_node
+        gates = gate_runner.load_gate_functions() | {"D2.status": test}
+        monkeypatch.setattr(gate_runner, "load_gate_functions", lambda: gates)
+        limits = replace(world.cluster.limits, nodes_ready_poll=100)
+        world.cluster = replace(world.cluster, limits=limits)
+        world.probe("rke-cp01", "rke-cp03", http=None, icmp=None)
+
+    @pytest.mark.parametrize(("result", "verdict"), [(GOOD, "PASS"), (BAD, "FAIL")])
+    def test_a_result_after_two_intervals_decides(self, world, gate, result, verdict):
+        world.later(2 * 154, lambda: world.probe("rke-cp01", "rke-cp03", http=result, icmp=result))
+        expect(world, gate, verdict)
+
+    def test_no_result_is_inconclusive(self, world, gate):
+        expect(world, gate, "UNKNOWN", "has not probed rke-cp03")
+
+    def test_an_agent_that_stops_answering_does_not_pass(self, world, gate):
+        world.later(50, lambda: world.ends.update({agent("rke-cp01"): Reply(silent="no answer")}))
+        expect(world, gate, "UNKNOWN")

@@ -14,7 +14,8 @@ from selftests.components.world import Reply
     [
         ([{}], "PASS", ""),
         ([{}, {"name": "rke2-coredns", "chart": "rke2-coredns-1"}], "PASS", ""),
-        ([{"status": "failed"}], "FAIL", "is `failed`"),
+        ([{"status": "failed", "chart": "cilium-1.20.2"}], "FAIL", "expected cilium-1.20.1"),
+        ([{}, {"namespace": "default", "status": "uninstalled"}], "PASS", ""),
         ([{"status": "pending-install"}], "FAIL", "is `pending-install`"),
         ([{"status": "Deployed"}], "FAIL", "is `Deployed`"),
         ([{"status": "uninstalled"}], "FAIL", "is `uninstalled`"),
@@ -24,8 +25,6 @@ from selftests.components.world import Reply
         ([{"name": "network"}], "FAIL", "expected kube-system/cilium"),
         ([{"namespace": "default"}], "FAIL", "expected kube-system/cilium"),
         ([{}, {"namespace": "default"}], "FAIL", "2 releases of Cilium"),
-        ([], "FAIL", "Helm has no release of Cilium"),
-        ([{"name": "x", "chart": "cilium-cli-1"}], "FAIL", "Helm has no release of Cilium"),
     ],
 )
 def test_release(world, releases, verdict, message):
@@ -68,6 +67,9 @@ def test_unusable_helm_output_is_inconclusive(world, reply):
         ("cluster-pool-ipv4-cidr", "10.64.0.0/14 10.96.0.0/16", "FAIL"),
         ("cluster-pool-ipv4-cidr", None, "FAIL"),
         ("cluster-pool-ipv4-cidr", " 10.64.0.0/14\n", "PASS"),
+        ("cluster-pool-ipv4-cidr", "10.64.0.0/16", "PASS"),
+        ("cluster-pool-ipv4-cidr", "10.64.0.0/22 10.65.0.0/23", "PASS"),
+        ("cluster-pool-ipv4-cidr", "10.64.0.0/22", "FAIL"),
         ("debug", "true", "PASS"),
     ],
 )
@@ -90,3 +92,43 @@ def test_a_missing_config_map_fails(world):
 def test_without_a_pinned_chart_it_is_unknown(world):
     world.cluster = replace(world.cluster, versions={})
     expect(world, "E.7", "UNKNOWN", "pins no version of cilium")
+
+
+@pytest.mark.parametrize(("mode", "verdict"), [("kubernetes", "PASS"), ("cluster-pool", "FAIL")])
+def test_the_pool_matters_only_if_cilium_uses_it(world, mode, verdict):
+    world.config |= {"ipam": mode, "cluster-pool-ipv4-cidr": "10.0.0.0/8"}
+    expect(world, "E.7", verdict)
+
+
+def set_agent_image(world, image):
+    world.pod("cilium-0")["spec"]["containers"] = [{"name": "cilium-agent", "image": image}]
+
+
+@pytest.mark.parametrize(
+    "releases", [[], [{"status": "failed"}], [{"name": "x", "chart": "cilium-cli-1"}]]
+)
+class TestWithoutDeployedRelease:
+    @pytest.fixture(autouse=True)
+    def _install(self, world, releases):
+        world.releases(*releases)
+        set_agent_image(world, "quay.io/cilium/cilium:v1.20.1")
+
+    def test_working_agents_pass_with_a_warning(self, world):
+        (warning,) = expect(world, "E.7", "PASS").facts["remarks"]
+        assert "release" in warning
+
+    def test_agents_of_another_version_fail(self, world):
+        set_agent_image(world, "quay.io/cilium/cilium:v1.19.0")
+        expect(world, "E.7", "FAIL", "1.19.0")
+
+    def test_agents_without_a_version_are_inconclusive(self, world):
+        set_agent_image(world, "quay.io/cilium/cilium:latest")
+        expect(world, "E.7", "UNKNOWN", "no agent shows its version")
+
+    def test_unavailable_agents_fail(self, world):
+        world.daemonsets[0]["status"] = {"desiredNumberScheduled": 6, "updatedNumberScheduled": 6}
+        expect(world, "E.7", "FAIL", "not all of its agents are available")
+
+    def test_a_missing_daemonset_fails(self, world):
+        world.daemonsets.clear()
+        expect(world, "E.7", "FAIL", "no deployed release")

@@ -30,7 +30,6 @@ def not_installed():
         ("antrea-agent", "x"),
         ("kube-router", "x"),
         ("ovnkube-node", "x"),
-        ("kube-multus-ds", "x"),
         ("kindnet", "x"),
         ("network", "rancher/hardened-calico:v3.30.2"),
         ("network", "docker.io/calico/node:v3.30.2"),
@@ -51,6 +50,7 @@ def test_another_cni_fails_with_or_without_cilium(name, image, has_cilium):
     ("name", "image"),
     [
         ("cilium-node-init", "quay.io/cilium/startup-script:1"),
+        ("rke2-multus", "rancher/hardened-multus-cni:v4.2.2"),
         ("scope-agent", "weaveworks/scope:1.13"),
         ("weave-scope-agent", "weaveworks/scope:1.13"),
         ("node-exporter", "quay.io/prometheus/node-exporter:v1"),
@@ -116,3 +116,10 @@ def test_once_installed_and_never_measured_is_unknown():
 def test_an_agent_pod_alone_counts_as_installed(world):
     world.daemonsets.clear()
     expect(world, "E.1", "UNKNOWN")
+
+
+@pytest.mark.parametrize("name", ["aws-node-termination-handler", "calico-exporter"])
+def test_a_name_that_only_contains_that_of_a_cni_is_a_warning(world, name):
+    world.daemonset(name, "busybox")
+    (warning,) = expect(world, "E.1", "PASS", standing=EARLIER).facts["remarks"]
+    assert name in warning

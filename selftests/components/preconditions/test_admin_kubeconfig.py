@@ -28,21 +28,16 @@ def faulty_kubeconfig(fault):
     [
         (f"{STAT_HEADER}{BASTION_COPY}", "PASS", ""),
         (f"644 ubuntu regular file\n{BASTION_COPY}", "FAIL", "mode `644`, must be 600"),
-        (f"400 ubuntu regular file\n{BASTION_COPY}", "FAIL", "mode `400`, must be 600"),
+        (f"400 ubuntu regular file\n{BASTION_COPY}", "PASS", ""),
         (f"{STAT_HEADER}{ORIGINAL}", "FAIL", "points to `https://127.0.0.1:6443`"),
         (f"{STAT_HEADER}{BASTION_COPY.replace(':6443', ':6444')}", "FAIL", "points to"),
         (STAT_HEADER + faulty_kubeconfig("ops-kubeconfig-foreign"), "FAIL", "different CA"),
-        (
-            STAT_HEADER + faulty_kubeconfig("ops-kubeconfig-expired"),
-            "FAIL",
-            "different client certificate",
-        ),
         ("600 ubuntu regular empty file\n", "FAIL", "is not the kubeconfig that RKE2 writes"),
         (f"{STAT_HEADER}kind: Config\n", "FAIL", "is not the kubeconfig"),
         (BASTION_COPY, "UNKNOWN", "cannot read the mode and content"),
         ("", "UNKNOWN", "cannot read the mode and content"),
     ],
-    ids=range(11),
+    ids=range(10),
 )
 def test_kubeconfig(text, verdict, message):
     outcome = provisioned(READ_KUBECONFIG, Reply(text)).expect(verdict, message)
@@ -84,3 +79,15 @@ def test_the_kubeconfig_lists_every_control_plane():
     world = build_cilium_world()
     del world.nodes["rke-cp03"]
     run_gate(world, "E.0").expect("FAIL", "has no node rke-cp03")
+
+
+def test_another_client_certificate_fails_unless_the_api_accepts_it():
+    world = build_cilium_world()
+    # The fake API does not look at the certificate, so any other one will do.
+    other = faulty_kubeconfig("ops-kubeconfig-expired")
+    world.say(OPS, READ_KUBECONFIG, Reply(STAT_HEADER + other))
+    (warning,) = run_gate(world, "E.0").expect("PASS").facts["remarks"]
+    assert "different client certificate" in warning
+
+    world.bodies = {"/api/v1/nodes": Reply('{"kind": "Status"}', rc=401)}
+    run_gate(world, "E.0").expect("FAIL", "different client certificate")

@@ -8,6 +8,7 @@ from rke2_acceptance.cluster.queries.requests import WORKSTATION
 from selftests.components.gate_runner import run_gate
 from selftests.components.installed import (
     ANSIBLE,
+    CHANGES,
     CILIUM,
     COMMIT,
     DIGEST,
@@ -25,12 +26,14 @@ from selftests.components.installed import (
 )
 from selftests.components.world import Reply
 
+TOOL_PINS = {"helm": "v3.19.0", "cilium-cli": "v0.19.1", "hubble-cli": "v0.13.6"}
 NOT_FOUND = "bash: line 1: {}: No such file or directory\n"
 LOCALE = "bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 
 
 def provisioned(command, reply, host=OPS):
     world = build_cilium_world()
+    world.cluster = replace(world.cluster, versions={**world.cluster.versions, **TOOL_PINS})
     assert (host, command) in world.replies
     world.say(host, command, reply)
     return run_gate(world, "E.0")
@@ -73,7 +76,7 @@ def test_tool_versions(command, reply, verdict, message):
 
 
 @pytest.mark.parametrize("version", ["v2.17.0", "v4.0.1"])
-def test_helm_is_v3_whatever_is_pinned(version):
+def test_helm_must_be_v3_without_a_pin(version):
     world = build_cilium_world()
     world.cluster = replace(world.cluster, versions={})
     world.say(OPS, HELM, Reply(f"{version}+gabc\n"))
@@ -128,8 +131,8 @@ def test_how_the_inventory_got_there_is_recorded(on_bastion, on_workstation, ori
     ("reply", "verdict", "message"),
     [
         (Reply("/tmp/rke2-admin-kubeconfig\n"), "FAIL", "`/tmp/rke2-admin-kubeconfig` was left"),
-        (Reply("/tmp/a\n/tmp/b\n"), "FAIL", "`/tmp/b` was left"),
-        (Reply("/tmp/\x1b[31mkubeconfig\n"), "FAIL", "was left"),
+        (Reply("/tmp/pre-addons-fase6\n/tmp/rke2.yaml\n"), "FAIL", "`/tmp/rke2.yaml` was left"),
+        (Reply("/tmp/pre-addons-fase6\x1b[31m\n"), "FAIL", "was left"),
         (Reply(rc=1, stderr="find: '/tmp/': Permission denied\n"), "UNKNOWN", "denied"),
         (Reply(silent="no answer"), "UNKNOWN", "no answer"),
     ],
@@ -138,3 +141,16 @@ def test_leftovers(host, reply, verdict, message):
     outcome = provisioned(FIND, reply, host).expect(verdict, message)
     assert "\x1b" not in outcome.text
     assert verdict == "UNKNOWN" or host in outcome.text
+
+
+@pytest.mark.parametrize(("version", "verdict"), [("v4.0.1", "PASS"), ("v2.17.0", "FAIL")])
+def test_the_inventory_can_pin_helm_4(version, verdict):
+    world = build_cilium_world()
+    world.cluster = replace(world.cluster, versions={"helm": version})
+    world.say(OPS, HELM, Reply(f"{version}+gabc\n"))
+    run_gate(world, "E.0").expect(verdict)
+
+
+def test_an_untracked_file_is_a_warning():
+    (warning,) = provisioned(CHANGES, Reply("?? test.log\n")).expect("PASS").facts["remarks"]
+    assert "test.log" in warning

@@ -132,8 +132,17 @@ class UpgradePlan(Object, frozen=True):
     status: _PlanStatus = _PlanStatus()
 
 
+class _PoolAllocation(Struct, frozen=True):
+    cidrs: tuple[str, ...] = ()
+
+
+class _IpamPools(Struct, frozen=True):
+    allocated: tuple[_PoolAllocation, ...] = ()
+
+
 class _IpamSpec(Struct, frozen=True):
     pod_cidrs: tuple[str, ...] = field(name="podCIDRs", default=())
+    pools: _IpamPools = _IpamPools()
 
 
 class _CiliumNodeSpec(Struct, frozen=True):

@@ -20,6 +20,7 @@ KUBECONFIG_INVENTORY_KEY: Final = "kubeconfig"
 """The key under the inventory's `operations:` that gives the kubeconfig's path."""
 
 _REQUIRED_MODE: Final = "600"
+PRIVATE_MODES: Final = frozenset({_REQUIRED_MODE, "400"})
 _STAT_LINE_PATTERN = re.compile(rb"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<kind>[a-z ]+)\n")
 _RECOPY_HINT: Final = Fix("copy the kubeconfig from cp01 again (runbook 0 item 9)")
 _GENERAL_RECOPY_HINT: Final = Fix(
@@ -67,9 +68,9 @@ class Kubeconfig:
     def require_usable(self, server: str | None) -> None:
         """Raise `TransportError` unless the kubeconfig is safe to use.
 
-        It must have mode 600, point to `server` if that is given, and have a valid certificate.
+        It must be private, point to `server` if that is given, and have a valid certificate.
         """
-        if self.mode != _REQUIRED_MODE:
+        if self.mode not in PRIVATE_MODES:
             host, _, path = self.where.partition(":")
             observed = f"{self.where} has mode {self.mode}"
             hint = Fix(f"on {host}: chmod {_REQUIRED_MODE} {path}")

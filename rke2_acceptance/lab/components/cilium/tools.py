@@ -1,4 +1,4 @@
-"""The programs that inspect Cilium besides its CLI: hubble v0.13.6, cilium-health and Helm v3."""
+"""The programs that inspect Cilium besides its CLI: hubble v0.13.6, cilium-health and Helm."""
 
 import json
 from collections.abc import Iterator
@@ -37,6 +37,7 @@ _INITIAL_UPTIME = timedelta(hours=3)
 _DROP_EVENT, _TRACE_EVENT, _POLICY_DENIED = 1, 4, 133
 
 _LIST_COLUMNS = ("name", "namespace", "revision", "updated", "status", "chart", "app_version")
+_RELEASE_STATES = ("deployed", "failed", "pending", "superseded", "uninstalled", "uninstalling")
 _VALUE_OPTIONS = "-n|--namespace -o|--output"
 
 
@@ -314,11 +315,18 @@ def _build_probe_result(call: Invocation, address: str, *, reachable: bool) -> K
 
 
 async def helm(call: Invocation) -> int:
-    """Simulate `helm version --short` and `helm list [-A] [-a] [-n NAMESPACE] [-o json]`."""
+    """Simulate `helm version --short` and `helm list [-A] [STATES] [-n NAMESPACE] [-o json]`."""
+    version = call.world.operations.versions["helm"]
     if call.arguments == ("version", "--short"):
-        call.print_lines(f"{call.world.operations.versions['helm']}+g3d8990f")
+        call.print_lines(f"{version}+g3d8990f")
         return 0
-    options = parse_go_flags("helm", call.arguments, "-A|--all-namespaces -a|--all", _VALUE_OPTIONS)
+    flags = ["-A|--all-namespaces", *(f"--{state}" for state in _RELEASE_STATES)]
+    is_helm_4 = version.startswith("v4.")
+    if not is_helm_4:
+        flags.append("-a|--all")
+    options = parse_go_flags("helm", call.arguments, " ".join(flags), _VALUE_OPTIONS)
+    default_states = _RELEASE_STATES if is_helm_4 else ("deployed", "failed")
+    states = [state for state in _RELEASE_STATES if f"--{state}" in options] or default_states
     if options.positional != ["list"] or options.get("-o") not in (None, "json"):
         raise UsageError(f'Error: unknown command "{" ".join(options.positional)}" for "helm"')
     if isinstance(error := await connect_to_object_store(call, "/version"), str):
@@ -336,7 +344,7 @@ async def helm(call: Invocation) -> int:
         )
         for release in call.world.operations.releases
         if "-A" in options or release.namespace == (options.get("-n") or "default")
-        if "-a" in options or release.status in ("deployed", "failed")
+        if "-a" in options or release.status.partition("-")[0] in states
     )
     if "-o" in options:
         call.print_lines(

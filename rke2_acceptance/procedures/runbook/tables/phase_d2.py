@@ -59,6 +59,9 @@ POD_GATES: tuple[Gate, ...] = (
             f"{_SANDBOX_DEVIATION}; a pod without selector or toleration runs in addition to the "
             "runbook's pod, because the selector alone does not test the taints"
         ),
+        extra_demands=(
+            "A pod without a selector also lands on a worker, or workloads would compete with etcd."
+        ),
     ),
     Gate(
         id="D2.netpol",
@@ -98,6 +101,10 @@ CILIUM_GATES: tuple[Gate, ...] = (
             "runbook looks for"
         ),
         requires=frozenset({Part.CILIUM, Part.CILIUM_CLI}),
+        extra_demands=(
+            "The tunnel reaches every node, because E.5 ran before the workers joined, and "
+            "Cilium's rollout is complete, so that the tested pods are the final ones."
+        ),
     ),
     Gate(
         id="D2.connectivity",
@@ -116,6 +123,10 @@ CILIUM_GATES: tuple[Gate, ...] = (
             "deleted"
         ),
         requires=frozenset({Part.CILIUM, Part.CILIUM_CLI}),
+        extra_demands=(
+            "No other test is running or has left policies, which would falsify the result, and "
+            "no Cilium agent restarts during the test."
+        ),
     ),
     Gate(
         id="D2.hubble",
@@ -130,6 +141,7 @@ CILIUM_GATES: tuple[Gate, ...] = (
             "even if nodes are unavailable"
         ),
         requires=frozenset({Part.CILIUM, Part.CILIUM_CLI, Part.HUBBLE}),
+        extra_demands=("The relay reaches every node, or Hubble would miss that node's flows."),
     ),
     Gate(
         id="D2.flows",
@@ -148,7 +160,12 @@ CILIUM_GATES: tuple[Gate, ...] = (
 
 
 def _build_component_gate(
-    gate_id: str, title: str, *parts: Part, component: str, queries: tuple[str, ...] = ()
+    gate_id: str,
+    title: str,
+    *parts: Part,
+    component: str,
+    queries: tuple[str, ...] = (),
+    extra_demands: str = "",
 ) -> Gate:
     """Define a phase D2 gate that checks the pods of one system component."""
     return Gate(
@@ -160,6 +177,7 @@ def _build_component_gate(
         queries=queries,
         reads=f"from the Kubernetes API: the pods of {component}, until they are Ready",
         requires=frozenset(parts),
+        extra_demands=extra_demands,
     )
 
 
@@ -173,6 +191,9 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         stop="any node not Ready after the retry window (60 x 10 s); fix before phase W",
         queries=("node_heartbeat.for_all_nodes", "units.rke2_by_node", "nodes.via_api"),
         examines_nodes=True,
+        extra_demands=(
+            "Each node stays Ready and its RKE2 stays up, because a crash loop can look Ready."
+        ),
     ),
     Gate(
         id="D2.labels",
@@ -214,6 +235,7 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         Part.CILIUM,
         queries=("rollouts.cilium",),
         component="the Cilium agent",
+        extra_demands="Cilium's rollout is complete, so that the tested pods are the final ones.",
     ),
     _build_component_gate(
         "D2.kube-proxy",
@@ -235,6 +257,7 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
             "Node.spec.podCIDR"
         ),
         requires=frozenset({Part.CILIUM}),
+        extra_demands=("No pod CIDRs overlap, because two pods could get the same address."),
     ),
 )
 

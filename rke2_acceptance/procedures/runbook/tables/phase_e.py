@@ -21,7 +21,12 @@ GATES: tuple[Gate, ...] = (
         stop="ops01 is not provisioned: do not run cilium.yml; a kubeconfig transferred before "
         "the restore is stale",
         queries=("provisioning.setup", "provisioning.hosts_json_origin"),
-        reads="on {admin_host}: the type, owner, mode, size and age of hosts.json",
+        reads="on {admin_host}: the type, owner, mode, size and age of hosts.json; in /tmp: "
+        "whether a file that is named like a kubeconfig contains a credential",
+        extra_demands=(
+            "No tracked file of the checkout is modified, because it would be applied unreviewed, "
+            "and no snapshot or other kubeconfig remains in /tmp, because they contain secrets."
+        ),
     ),
     Gate(
         id="E.1",
@@ -78,6 +83,9 @@ GATES: tuple[Gate, ...] = (
         " until each server has a Ready Cilium agent",
         depends_on=_BASTION_GATES,
         requires=frozenset({Part.CILIUM}),
+        extra_demands=(
+            "No server keeps the taint agent-not-ready, because it keeps new pods away."
+        ),
     ),
     Gate(
         id="E.4",
@@ -107,6 +115,9 @@ GATES: tuple[Gate, ...] = (
             "of each other's endpoints through the tunnel"
         ),
         requires=frozenset({Part.CILIUM}),
+        extra_demands=(
+            "Cilium's health checking is on, because the gate cannot test the tunnel without it."
+        ),
     ),
     Gate(
         id="E.6",
@@ -121,21 +132,28 @@ GATES: tuple[Gate, ...] = (
         queries=("cilium_endpoints.pod_network",),
         depends_on=_BASTION_GATES,
         requires=frozenset({Part.CILIUM}),
+        extra_demands=(
+            "Each pod has its own address in its node's range, or its traffic would go elsewhere."
+        ),
     ),
     Gate(
         id="E.7",
         short_title="Cilium is installed as designed",
         phase=Phase.E,
         title=(
-            "Cilium has the pinned chart, VXLAN, Hubble and the designed address pool, and does "
-            "not replace kube-proxy"
+            "Cilium has the pinned chart, VXLAN, Hubble and no pool outside the pod network, and "
+            "does not replace kube-proxy"
         ),
         optional_parts=frozenset({Part.HUBBLE, Part.KUBE_PROXY}),
-        partial_title="Cilium has the pinned chart, VXLAN and the designed pool",
+        partial_title="Cilium has the pinned chart, VXLAN and no pool outside the pod network",
         section="Phase E",
         stop=_STOP_E,
         queries=("cilium_release.installation", "rollouts.cilium"),
         depends_on=_BASTION_GATES,
         requires=frozenset({Part.CILIUM}),
+        extra_demands=(
+            "No Helm operation or rollout is unfinished, so that the tested pods are the final "
+            "ones, and Cilium's pool has a range for every node, so that the workers can join."
+        ),
     ),
 )

@@ -24,6 +24,7 @@ from rke2_acceptance.lab.model.layout import (
     Layout,
     Machine,
 )
+from rke2_acceptance.lab.model.versions import get_bundled_etcd_version
 from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, World
 from rke2_acceptance.lab.ssh.client_files import (
     KEY_FILE,
@@ -38,14 +39,8 @@ from rke2_acceptance.lab.ssh.client_files import (
 _Dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 _CLIENT_FILES = {"key": KEY_FILE, "known_hosts": KNOWN_HOSTS_FILE}
 _TOKEN_FILE = "saved-token"
-_IMAGES = {
-    "dns_check": "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7",
-    "sched_check": "registry.k8s.io/e2e-test-images/busybox:1.36.1-1",
-    "dns_utils": "busybox:1.36",
-    "netpol_web": "nginx:1.27",
-    "netpol_probe": "busybox:1.36",
-    "ceph_writer": "nginx:alpine",
-}
+_OPTIONAL_PINS = ("etcd", "helm", "cilium-cli", "hubble-cli")
+"""The components whose exact version the runbook does not state."""
 
 
 def write_inventory_files(
@@ -130,9 +125,13 @@ def _build_versions(layout: Layout, source: Cluster | None) -> dict[str, str]:
         **TOOL_VERSIONS,
         "argocd": ARGOCD_VERSION,
     }
+    pinned = set(source.versions if source else ())
     if source is None or layout.has(Part.RUNBOOK_SITE):
-        return versions
-    return {name: version for name, version in versions.items() if name in source.versions}
+        pinned.update(versions.keys() - _OPTIONAL_PINS)
+        # A scenario that chooses etcd's version for the whole cluster also pins it.
+        if layout.etcd_version != get_bundled_etcd_version(layout.rke2_version):
+            pinned.add("etcd")
+    return {name: version for name, version in versions.items() if name in pinned}
 
 
 def _build_network(layout: Layout, source: Cluster | None) -> dict[str, Any]:
@@ -179,7 +178,6 @@ def _build_part_tables(world: World) -> dict[str, Any]:
             "infrastructure": infrastructure.required_commit[:12],
             "docs": checkouts.build_docs_history().required_commit[:12],
         }
-        tables["images"] = _IMAGES
         tables["group_vars"] = checkouts.GROUP_VAR_NAMES
     if workstation_snapshots := world.rolls.workstation_snapshots:
         tables["controller"]["snapshots"] = workstation_snapshots.name

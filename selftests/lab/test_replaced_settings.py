@@ -13,9 +13,9 @@ pytestmark = pytest.mark.thorough
 
 
 def test_a_run_names_the_replaced_values(tmp_path):
-    text = Path(WETOPI).read_text().replace("vip_failover: 10", "vip_failover: 5")
+    text = Path(WETOPI).read_text() + "limits: {vip_failover: 5}\n"
     inventory = tmp_path / "ours.yaml"
-    inventory.write_text(text.replace("helm: v3.19.0", "helm: v3.1.0"))
+    inventory.write_text(text.replace("versions:", "versions:\n  helm: v3.1.0"))
     result = suite(
         "--lab", f"--lab-inventory={inventory}", "--plan", "--gate=C.1", f"--reports={tmp_path}"
     )

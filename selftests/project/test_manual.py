@@ -22,7 +22,8 @@ from selftests.project.tree import ROOT, read_inventory_page
 GENERATORS = [alert_list, api_reference, finding_list, gate_list, limit_list, obstacle_list]
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 PAGES = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in FILES}
-EXAMPLE = (ROOT / "inventories" / "wetopi.yaml").read_text("utf-8")
+# Unlike the current example, this one also lists the keys that have defaults.
+EXAMPLE = (ROOT / "selftests" / "kept" / "inventory-0.8.yaml").read_text("utf-8")
 
 
 @pytest.mark.parametrize("page", PAGES)

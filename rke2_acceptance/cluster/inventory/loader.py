@@ -164,7 +164,6 @@ class _ClusterBuilder:
         """Return the cluster. `sha256` is the digest of the files that were read."""
         root = self._root
         bastion = self._build_bastion(root["bastion"]) if "bastion" in root else None
-        default_images = {} if Part.RUNBOOK_SITE in self._parts else DEFAULT_IMAGES
         default_user = (bastion and bastion.user) or self._ssh["user"] or "root"
         return Cluster(
             name=root["name"],
@@ -195,7 +194,7 @@ class _ClusterBuilder:
             controller={
                 name: self._directory / path for name, path in (root["controller"] or {}).items()
             },
-            images=default_images | (root["images"] or {}),
+            images=DEFAULT_IMAGES | (root["images"] or {}),
             operations=root["operations"] or {},
             gate_directories=tuple(self._directory / path for path in root["gates"] or ()),
             commits=root["commits"] or {},

@@ -1,6 +1,5 @@
 """Tests that each value in `inventories/wetopi.yaml` matches the runbook and the handbook."""
 
-import re
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
@@ -118,7 +117,7 @@ def test_the_tofu_plan_for_the_ceph_interface(wetopi):
         program="tofu",
         chdir="~/wetopi-infrastructure/tofu/proxmox/environments/prod",
         plan="ceph-leg.tfplan",
-        resource='module.vm["wetopi-natgw01"].proxmox_virtual_environment_vm.this',
+        resource="",
         nics=("network_device",),
         bridge="vmbr2",
         ip_config=("initialization", "ip_config"),
@@ -129,11 +128,7 @@ def test_versions_images_and_names(wetopi):
     assert wetopi.versions == {
         "rke2": "v1.36.3+rke2r1",
         "kubernetes": "v1.36.3",
-        "etcd": "3.6.14",
         "cilium": "1.20.1",
-        "cilium-cli": "v0.19.1",
-        "hubble-cli": "v0.13.6",
-        "helm": "v3.19.0",
         "ansible-core": "2.21.3",
         "ceph-csi-rbd": "3.17.1",
         "argocd": "v3.4.8",
@@ -146,24 +141,25 @@ def test_versions_images_and_names(wetopi):
         "nginx:alpine",
     }
     assert wetopi.commits == {"infrastructure": "d553643", "docs": "5740404"}
-    assert wetopi.names["proxmox_snapshot"] == "pre-rke2-apply"
-    assert wetopi.names["etcd_snapshot"] == "pre-addons-fase6"
-    assert wetopi.names["argocd_repository_secret"] == "repo-infra-https"
-    assert wetopi.names["ceph_secret"] == "csi-rbd-secret"
+    assert wetopi.names == {
+        "infrastructure_repository": "https://github.com/wetopi-platform/infrastructure.git",
+        "argocd_repository_secret": "repo-infra-https",
+        "argocd_manifest_sha256": "e223122b",
+    }
 
 
-def test_paths(wetopi):
-    infrastructure = PATH.parent / "../../infrastructure"
-    assert wetopi.controller == {
+def test_the_paths_survive_copying(wetopi, tmp_path):
+    copy = tmp_path / "cluster.yaml"
+    copy.write_bytes(PATH.read_bytes())
+    infrastructure = Path(HOME, "infrastructure")
+    assert load_inventory(copy).controller == {
         "infrastructure": infrastructure,
-        "docs": PATH.parent / "../../docs",
+        "docs": Path(HOME, "wetopi-docs"),
         "ansible_playbook": infrastructure / ".venv/bin/ansible-playbook",
         "node_token": infrastructure / "ansible/files/rke2/node-token",
         "hosts_json": infrastructure / "ansible/inventories/prod/hosts.json",
     }
-    assert wetopi.operations["infrastructure"] == "~/wetopi-infrastructure"
-    assert wetopi.operations["kubeconfig"] == "~/secrets/rke2-admin-kubeconfig"
-    assert wetopi.operations["snapshots"] == "~/rke2-snapshots"
+    assert wetopi.operations == {"kubeconfig": "~/secrets/rke2-admin-kubeconfig"}
 
 
 def test_limits_of_the_runbook(wetopi):
@@ -185,17 +181,19 @@ def test_limits_of_the_runbook(wetopi):
         assert {getattr(wetopi.limits, name) for name in names.split()} == {seconds}, names
 
 
-def test_the_limits_table_is_complete_commented_and_in_order(wetopi):
-    text = PATH.read_text(encoding="utf-8")
-    # The inherited fields are health check thresholds, which the runbook does not use.
-    assert tuple(yaml.safe_load(text)["limits"]) == tuple(Limits.__annotations__)
+def test_the_file_repeats_no_default_table(wetopi):
+    assert yaml.safe_load(PATH.read_bytes()).keys().isdisjoint({"limits", "images"})
     assert wetopi.limits == Limits()
-    lines = text[text.index("\nlimits:") :].splitlines()[2:]
-    for line in filter(None, lines):
-        assert re.fullmatch(
-            r"  [a-z0-9_]+: [0-9.]+ +# \[(suite|design|runbook|handbook|gates).*", line
-        )
 
 
 def test_there_is_no_default_inventory():
     assert not (PATH.parent / "default.yaml").exists()
+
+
+def test_a_copy_from_release_0_8_still_loads_with_its_pins(wetopi):
+    earlier = load_inventory(Path(__file__).parents[2] / "kept" / "inventory-0.8.yaml")
+    assert earlier.versions["helm"] == "v3.19.0"
+    assert earlier.versions["etcd"] == "3.6.14"
+    assert earlier.images == wetopi.images
+    assert earlier.limits == wetopi.limits
+    assert earlier.network == wetopi.network

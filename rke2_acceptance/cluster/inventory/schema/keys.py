@@ -44,7 +44,7 @@ DEFAULT_IMAGES: Final = {
     "netpol_probe": "busybox:1.36",
     "ceph_writer": "nginx:alpine",
 }
-"""The images of the test pods on a cluster that was not set up for the built-in runbook."""
+"""The images of the test pods, as the built-in runbook names them."""
 
 _ROLES: Final = {"server": Role.CONTROL_PLANE, "agent": Role.WORKER} | {
     role.value: role for role in Role

@@ -40,7 +40,6 @@ def to_inventory_dict(cluster: Cluster) -> dict[str, Any]:
     nodes = [node for node in cluster.nodes if node.unreachable_reason is None]
     ssh, paths = _find_shared_ssh_settings(cluster, nodes), _find_shared_paths(nodes)
     logins = _LoginWriter(cluster, ssh)
-    default_images = {} if cluster.has(Part.RUNBOOK_SITE) else DEFAULT_IMAGES
     label, taint = cluster.worker_label, cluster.control_plane_taint
     jump = [_shorten(logins.describe(login)) for login in cluster.jump_hosts]
     tree = _simplify(
@@ -62,7 +61,7 @@ def to_inventory_dict(cluster: Cluster) -> dict[str, Any]:
             "nodes": [_describe_node(node, logins, paths) for node in nodes],
             "worker_label": label and "{}={}".format(*astuple(label)),
             "control_plane_taint": taint and "{}={}:{}".format(*astuple(taint)),
-            "images": _omit_defaults(cluster.images, default_images),
+            "images": _omit_defaults(cluster.images, DEFAULT_IMAGES),
             "operations": cluster.operations,
             **_describe_site(cluster),
             "health": {

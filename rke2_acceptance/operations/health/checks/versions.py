@@ -59,9 +59,7 @@ class StaticPods(Observer):
 
 def _has_etcd_pin(cluster: Cluster) -> bool:
     """Return whether etcd's version is compared with the inventory. It follows RKE2's otherwise."""
-    return bool(cluster.etcd_nodes) and (
-        "etcd" in cluster.versions or cluster.has(Part.RUNBOOK_SITE)
-    )
+    return bool(cluster.etcd_nodes) and "etcd" in cluster.versions
 
 
 def check_versions(ctx: HealthContext) -> Iterator[Finding]:

@@ -37,7 +37,7 @@ def upgrade(opened, tmp_path):
 def write_inventory(operator, **limits):
     lines = "".join(f"\n  {name}: {value}" for name, value in {"roll_poll": 0.05, **limits}.items())
     path = operator.root / "quick.yaml"
-    path.write_text(Path(WETOPI).read_text().replace("\nlimits:", f"\nlimits:{lines}"))
+    path.write_text(Path(WETOPI).read_text() + f"\nlimits:{lines}")
     return path
 
 

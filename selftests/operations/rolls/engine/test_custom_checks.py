@@ -27,7 +27,7 @@ class Workstation:
 
     def set_timeout(self, seconds):
         limits = f"\nlimits:\n  roll_poll: 0.02\n  roll_recovery: {seconds}"
-        self.inventory.write_text(Path(WETOPI).read_text().replace("\nlimits:", limits))
+        self.inventory.write_text(Path(WETOPI).read_text() + limits)
 
     def write(self, **files):
         self.checks.mkdir(exist_ok=True)

@@ -189,9 +189,7 @@ def test_another_workstation_continues_the_roll(upgrade):
 
 def test_node_waits_for_a_bastion_that_reboots_before_the_pass_is_stored(upgrade):
     inventory = upgrade.root / "quick.yaml"
-    inventory.write_text(
-        Path(WETOPI).read_text().replace("\nlimits:", "\nlimits:\n  roll_poll: 0.05")
-    )
+    inventory.write_text(Path(WETOPI).read_text() + "limits: {roll_poll: 0.05}\n")
     reboot = "run.client.lost_responses = 3"
     upgrade.skip_to("reserved rke-cp01")
     assert "trying again" in upgrade.run("upgrade node rke-cp01", first=reboot, inventory=inventory)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -214,7 +215,9 @@ def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -
     must_reclaim = (node.vip_priority or 0) == max(priorities)
     if instance.preempt_delay:
         delay = instance.preempt_delay + _TAKEOVER_INTERVALS * instance.advert_int
-        is_too_late = must_reclaim and delay > cluster.limits.vip_failover
+        # This is how long the failover drill waits for the VIP to return.
+        timeout = max(cluster.limits.vip_failover, Limits().vip_failover)
+        is_too_late = must_reclaim and delay > timeout
         yield Finding(
             f"preempt_delay is {instance.preempt_delay:g}: the VIP returns that much later",
             level=Level.FAIL if is_too_late else Level.WARN,

@@ -160,6 +160,7 @@ class Layout:
         cilium_version: The version of Cilium, provided that it is the network plugin.
         names: The inventory's `names` table. A runbook site has the lab's own names instead.
         ceph: The inventory's `ceph` table. A runbook site has the lab's own Ceph instead.
+        reviewed_files: The path and the text of each infrastructure file that a scenario replaces.
     """
 
     bastion: Machine | None
@@ -196,6 +197,7 @@ class Layout:
     cilium_version: str = CILIUM_VERSION
     names: dict[str, str] = field(default_factory=dict, hash=False)
     ceph: Ceph | None = None
+    reviewed_files: tuple[tuple[str, str], ...] = ()
 
     def has(self, part: Part) -> bool:
         """Return whether the cluster has the part."""

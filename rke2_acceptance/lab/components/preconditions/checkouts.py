@@ -180,6 +180,9 @@ def build_infrastructure_history(layout: Layout | None = None) -> GitHistory:
         },
         "Name the Ceph cluster": _build_ceph_csi_files(CEPH_FSID, "192.168.96.10:6789"),
     }
+    for path, text in layout.reviewed_files:
+        last_change = next((files for files in reversed(commits.values()) if path in files), first)
+        last_change[path] = text
     return GitHistory(commits, required_commit=2)
 
 

@@ -37,6 +37,9 @@ VariableValue: TypeAlias = "str | tuple[str, ...]"
 _ADDRESS_PATTERN = re.compile(
     r"(?:https?://)?\d{1,3}(?:\.\d{1,3}){3}(?::\d{1,5})?(?:/\d{0,2})?", re.ASCII
 )
+_REFERENCE_PATTERN = re.compile(r"\{\{\s*([A-Za-z_]\w*)\s*\}\}", re.ASCII)
+# This ends the resolution of variables that refer to each other in a cycle.
+_MAX_REFERENCES = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,10 +108,10 @@ def _parse_value(node: yaml.Node) -> VariableValue | None:
 def _get_literal_value(
     variables: Mapping[str, VariableValue | None], name: str, file: str
 ) -> VariableValue | Unknown:
-    """Return a variable's value, or `Unknown` if it is missing, structured or a template."""
+    """Return a variable's value, or `Unknown` if it is missing, structured or computed."""
     if name not in variables:
         message = f"the group variables file has no variable {name}"
-    elif (value := variables[name]) is None:
+    elif (value := _resolve_references(variables[name], variables)) is None:
         message = f"{name} is neither a string nor a list of strings"
     elif any("{{" in text or "{%" in text for text in _as_strings(value)):
         message = f"{name} is a template"
@@ -116,6 +119,33 @@ def _get_literal_value(
         return value
     hint = "in the inventory's `group_vars`, name the variable that holds the value itself"
     return Unknown(Finding(message, hint=Fix(hint), details=[file]))
+
+
+def _resolve_references(
+    value: VariableValue | None, variables: Mapping[str, VariableValue | None]
+) -> VariableValue | None:
+    """Resolve the plain references in a value, which may also refer to a whole list."""
+    if isinstance(value, str):
+        value = _substitute_strings(value, variables)
+        reference = _REFERENCE_PATTERN.fullmatch(value)
+        if reference and isinstance(variables.get(reference[1]), tuple):
+            value = variables[reference[1]]
+    if isinstance(value, tuple):
+        return tuple(_substitute_strings(item, variables) for item in value)
+    return value
+
+
+def _substitute_strings(text: str, variables: Mapping[str, VariableValue | None]) -> str:
+    """Replace each `{{ name }}` with that string variable. Other expressions stay as they are."""
+    for _ in range(_MAX_REFERENCES):
+        reference = _REFERENCE_PATTERN.search(text)
+        if reference is None:
+            break
+        replacement = variables.get(reference[1])
+        if not isinstance(replacement, str) or replacement.startswith("$ANSIBLE_VAULT"):
+            break
+        text = text.replace(reference[0], replacement, 1)
+    return text
 
 
 def _as_strings(value: VariableValue) -> tuple[str, ...]:

@@ -57,6 +57,20 @@ def test_variables_that_agree(tmp_path):
     assert check_variables(tmp_path, joined) == ("PASS", "")
 
 
+@pytest.mark.parametrize(("address", "verdict"), [("10.72.0.20", "PASS"), ("10.72.0.9", "FAIL")])
+@pytest.mark.parametrize("fact", ["vip", "server_url", "tls_san"])
+def test_references_to_other_variables_are_resolved(fact, address, verdict, tmp_path):
+    text = (
+        f"address: {address}\n"
+        "port: 9345\n"
+        "names: ['{{ rke2_vip }}', 10.72.0.21, 10.72.0.22, 10.72.0.23]\n"
+        "rke2_vip: '{{address}}'\n"
+        "rke2_server_url: https://{{ rke2_vip }}:{{ port }}\n"
+        "rke2_tls_san: '{{ names }}'\n"
+    )
+    assert check_variables(tmp_path, text, {fact: NAMES[fact]})[0] == verdict
+
+
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [
@@ -85,7 +99,11 @@ def test_variables_that_differ(old, new, message, tmp_path):
     ("old", "new", "message"),
     [
         ("rke2_vip:", "rke2_api_vip:", "has no variable rke2_vip"),
-        ("https://10.72.0.20", "https://{{ rke2_vip }}", "is a template"),
+        ("https://10.72.0.20", "https://{{ rke2_vip | ipaddr }}", "is a template"),
+        ("https://10.72.0.20", "https://{{ defined_elsewhere }}", "is a template"),
+        ("https://10.72.0.20", "https://{{ rke2_server_url }}", "is a template"),
+        ("https://10.72.0.20", "https://{{ rke2_tls_san }}", "is a template"),
+        ("https://10.72.0.20", "https://{{ grafana_password }}", "is a template"),
         ("rke2_pods: 10.64.0.0/14", "rke2_pods: {v4: 10.64.0.0/14}", "neither a string nor a list"),
         ("rke2_pods: 10.64.0.0/14", "rke2_vip: 10.64.0.0/14", "defined twice"),
         ("# shared", "[", "not YAML"),

@@ -162,7 +162,7 @@ faults:
   - strangers-filtered
   - tofu-plan-guest-agent
   - gateway-ruleset:
-      text: |
+      objects: |
         - table: {family: inet, name: wetopi_filter}
         - set: {<<: &filter {family: inet, table: wetopi_filter}, name: lan_net, type: ipv4_addr,
                 flags: [interval], elem: [&lan {prefix: {addr: 10.72.0.0, len: 23}}]}

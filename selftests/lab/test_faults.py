@@ -65,6 +65,9 @@ def test_a_fault_has_a_one_line_summary_and_applies_at_every_phase(name):
         ("link-cut", {"where": "moon"}, "`where` is bastion or node, not `moon`"),
         ("command-hangs", {"command": "("}, "not a regular expression"),
         ("etcd-alarm", "FULL", "NOSPACE or CORRUPT"),
+        ("reviewed-file", {"path": "../notes", "text": ""}, "inside the repository"),
+        ("config-on-servers", "[", "is not YAML"),
+        ("gateway-ruleset", "table: {}", "must contain a list"),
     ],
 )
 def test_invalid_parameters_are_reported(name, arguments, message):

@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from rke2_acceptance.cluster.inventory.document import YAML_ERRORS
 from rke2_acceptance.lab.api.objects import apply_merge_patch, get_object_key
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import tofu
@@ -26,14 +27,14 @@ _GUEST_AGENT_ATTRIBUTES = {
 }
 
 
-def _parse_yaml(text: str, expected_type: type, description: str) -> Any:
-    """Parse the `text` of a fault, or raise `FaultError` unless it has the expected type."""
+def _parse_yaml(text: str, expected_type: type, requirement: str) -> Any:
+    """Parse a fault's parameter, or raise `FaultError` unless it has the expected type."""
     try:
         document = yaml.safe_load(text)
-    except yaml.YAMLError as error:
-        raise FaultError(f"`text` is not YAML: {error}") from None
+    except YAML_ERRORS:
+        raise FaultError(f"{requirement}, but is not YAML") from None
     if not isinstance(document, expected_type):
-        raise FaultError(f"`text` must contain {description}")
+        raise FaultError(requirement)
     return document
 
 
@@ -77,8 +78,9 @@ def shorten_token(world: World) -> None:
 @fault("config-on-servers", "every server was started with these settings in config.yaml.d")
 def add_server_settings(world: World, text: str) -> None:
     """Add a drop-in file, and add its settings to the arguments that each Node reports."""
+    settings = _parse_yaml(text, dict, "`text` must contain a mapping of RKE2's settings")
     arguments = []
-    for key, setting in _parse_yaml(text, dict, "a mapping of RKE2's settings").items():
+    for key, setting in settings.items():
         for value in setting if isinstance(setting, list) else [setting]:
             arguments += [f"--{key}", json.dumps(value) if isinstance(value, bool) else str(value)]
     for host in world.control_planes:
@@ -100,9 +102,9 @@ def remove_workload(world: World, name: str) -> None:
 
 
 @fault("gateway-ruleset", "once it routes to Ceph, the gateway lists these nftables objects")
-def replace_gateway_ruleset(world: World, text: str) -> None:
+def replace_gateway_ruleset(world: World, objects: str) -> None:
     """Replace the output of `nft -j list ruleset`. The rules do not affect simulated packets."""
-    entries = _parse_yaml(text, list, "a list of nftables objects")
+    entries = _parse_yaml(objects, list, "`objects` must contain a list of nftables objects")
     if world.layout.gateway and world.ceph_lan.has_interface:
         ruleset = {"nftables": [{"metainfo": {"json_schema_version": 1}}, *entries]}
         output = json.dumps(ruleset, default=str).encode()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 from rke2_acceptance.cluster.queries.findings import Findings, format_findings, require_no_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -16,6 +16,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.inventory.parts import Part
     from rke2_acceptance.cluster.queries.requests import Client
+    from rke2_acceptance.drills.node_return import NodeState
+
+    _ReadStates = Callable[[Cluster, Client, Sequence[Node]], dict[Node, NodeState]]
 
 
 class DisruptionKind(Enum):
@@ -49,7 +52,7 @@ class _Context(Protocol):
         ...
 
 
-def _raise_not_configured(*_arguments: object) -> Findings:
+def _raise_not_configured(*_arguments: object) -> NoReturn:
     """Raise InconclusiveError because the drill has no health check."""
     raise InconclusiveError("no health check is configured for this drill")
 
@@ -65,6 +68,8 @@ class HealthChecks:
         check_killall: Returns findings if the node's `rke2-killall.sh` could delete RKE2's data.
         check_disruption: Takes a drill's context, and returns findings if the nodes must not go
             down in this way or would not return.
+        read_states: Returns the state of every server and of the given agents.
+        read_service_states: Returns the same, but only for RKE2, the API server and etcd.
     """
 
     check_health: Callable[[Cluster, Client], Findings] = _raise_not_configured
@@ -74,6 +79,8 @@ class HealthChecks:
     check_disruption: Callable[[Any, Sequence[Node], DisruptionKind], Findings] = (
         _raise_not_configured
     )
+    read_states: _ReadStates = _raise_not_configured
+    read_service_states: _ReadStates = _raise_not_configured
 
 
 def require_healthy(

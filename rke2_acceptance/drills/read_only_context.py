@@ -22,6 +22,14 @@ from rke2_acceptance.drills.clocks import ClockExcludingPauses
 from rke2_acceptance.drills.disruptive_commands import CommandEffect, list_effects
 from rke2_acceptance.drills.health import DisruptionKind, HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
+from rke2_acceptance.drills.node_return import (
+    PODS,
+    SERVICES,
+    Baseline,
+    NodeState,
+    check_nodes_returned,
+    describe_unawaited_parts,
+)
 from rke2_acceptance.drills.units import DrillUnits
 
 if TYPE_CHECKING:
@@ -68,6 +76,9 @@ class ReadOnlyContext:
         list_hosts_behind: Returns the hosts whose SSH connection passes through the named node.
         list_ssh_addresses: Returns the addresses to which the suite connects, including jump hosts.
         accepted: The reasons of `--accept` by obstacle, or None if this drill can accept none.
+        awaited_earlier: By node name, the healthy parts before an earlier attempt at this drill
+            from which the cluster did not recover.
+        baseline: The parts of each node that must be healthy again after the current fault.
         interrupt_message: Describes what Ctrl-C would do at this moment.
     """
 
@@ -93,9 +104,46 @@ class ReadOnlyContext:
     )
     list_ssh_addresses: Callable[[], Iterable[str]] = field(default=tuple, kw_only=True)
     accepted: Mapping[str, str] | None = field(default=None, kw_only=True)
+    awaited_earlier: Mapping[str, frozenset[str]] = field(default_factory=dict, kw_only=True)
+    baseline: Baseline = field(default_factory=dict, init=False)
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _recovery_deadline: Deadline | None = None
+
+    def measure_baseline(self, nodes: Iterable[Node]) -> None:
+        """Record which parts are healthy on every server, and on the agents among these nodes."""
+        agents = self._select_agents(nodes)
+        placeholder = dict.fromkeys(agents, NodeState())
+        read = partial(self.checks.read_states, self.cluster, self.client, agents)
+        states = self.or_placeholder(read, placeholder)
+        if any(state.unknown_parts for state in states.values()):
+            self.clear_cache()
+            states = read()
+        self.baseline = {}
+        for node, state in states.items():
+            # A repeat must not pass with a pod that the first attempt has broken.
+            earlier = self.awaited_earlier.get(node.name, frozenset())
+            self.baseline[node] = state.healthy_parts | earlier.intersection(PODS, state.parts)
+            for note in describe_unawaited_parts(node, state, self.baseline[node]):
+                self.add_note(f"{self.gate}: {note}")
+
+    def check_services_returned(self) -> Findings:
+        """Return findings unless RKE2, the API servers and etcd are as healthy as before."""
+        agents = self._select_agents(self.baseline)
+        states = self.checks.read_service_states(self.cluster, self.client, agents)
+        services = {node: parts.intersection(SERVICES) for node, parts in self.baseline.items()}
+        return check_nodes_returned(states, services)
+
+    def check_nodes_returned(self) -> Findings:
+        """Return a finding for each node that is less healthy than before the fault."""
+        agents = self._select_agents(self.baseline)
+        states = self.checks.read_states(self.cluster, self.client, agents)
+        return check_nodes_returned(states, self.baseline)
+
+    def _select_agents(self, nodes: Iterable[Node]) -> list[Node]:
+        """Return the inventory's agents that are among these nodes."""
+        names = {node.name for node in nodes}
+        return [agent for agent in self.cluster.workers if agent.name in names]
 
     def require_only_control_planes(self) -> None:
         """Check that the cluster consists of nothing but its control plane.
@@ -159,9 +207,12 @@ class ReadOnlyContext:
         """Return a context manager for a recovery, during which signals interrupt no wait.
 
         Args:
-            timeout: Seconds that all waits inside the block may take together.
+            timeout: Seconds that all waits inside the block may take together. A nested block has
+                its own timeout.
             description: The name of the recovery in the message about Ctrl-C.
         """
+        outer = self._recovery_deadline
+        outer_message = self.interrupt_message if outer else INTERRUPT_WITHOUT_UNDO
         clock = ClockExcludingPauses()
         self._recovery_deadline = Deadline(clock(), timeout, clock)
         self.interrupt_message = f"stop after {description}, which cannot be interrupted"
@@ -169,8 +220,8 @@ class ReadOnlyContext:
             with clock.ticking():
                 yield
         finally:
-            self._recovery_deadline = None
-            self.interrupt_message = INTERRUPT_WITHOUT_UNDO
+            self._recovery_deadline = outer
+            self.interrupt_message = outer_message
 
     @property
     def remaining_recovery_time(self) -> float | None:

@@ -50,7 +50,6 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
-from rke2_acceptance.components.control_plane.health import check_own_api_ready
 from rke2_acceptance.components.control_plane.outage_coverage import (
     OutageCoverage,
     has_floating_vip,
@@ -520,27 +519,18 @@ class ControlPlaneOutage(Drill):
         )
 
     def wait_for_recovery(self) -> None:
-        """Wait until the target has rejoined etcd and keepalived and the VIP are as before."""
+        """Wait until the target has rejoined etcd and keepalived and the VIP are as before.
+
+        Until its API is ready, the VIP looks well placed elsewhere, but it may be about to move.
+        """
         limits = self.context.cluster.limits
         self.context.wait_until_passes(
             lambda: check_all(
-                self.check_health, self._check_target_rejoined, self._check_target_api_ready
+                self.check_health, self._check_target_rejoined, self.context.check_services_returned
             ),
             f"{self.target.name} is back",
             within=limits.peer_rejoin,
         )
-
-    def _check_target_api_ready(self) -> Findings:
-        """Return a finding until the target's own API is ready, if the cluster has keepalived.
-
-        Until then the VIP looks well placed on another server, although it may be about to move.
-        """
-        if not self.context.cluster.has(Part.KEEPALIVED):
-            return ()
-        for server in self.vip.status().nodes:
-            if server.node == self.target.name:
-                return check_own_api_ready(require_known(server.readyz), server.node)
-        return ()
 
     def _check_target_rejoined(self) -> Findings:
         """Return findings unless the target's ports are open and etcd has caught up.

@@ -1,70 +1,46 @@
-"""The health of each server on its own, for a drill that may run while other servers are down."""
+"""The health of each node on its own, for a drill that may run while other servers are down."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
-from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query, run_queries
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.components.control_plane.health import check_own_api_ready
+from rke2_acceptance.components.control_plane.kubelet_status import KubeletStatus
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.units import check_unit_running
+from rke2_acceptance.drills.node_return import API_SERVER, ETCD, RKE2, NodeState
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.findings import Findings
-
-
-@dataclass(frozen=True, slots=True)
-class ServerState:
-    """The findings about each part that a server has: `unit`, `api` and `etcd`."""
-
-    parts: Mapping[str, Findings | Unknown]
-
-    @property
-    def is_reachable(self) -> bool:
-        """Return whether the server has answered the query that needs no privileges."""
-        return not isinstance(self.parts["unit"], Unknown)
-
-    @property
-    def is_healthy(self) -> bool:
-        """Return whether RKE2 runs, and no part that could be measured has a finding."""
-        measured = (part for part in self.parts.values() if not isinstance(part, Unknown))
-        return self.is_reachable and not any(measured)
-
-    @property
-    def has_etcd_leader(self) -> bool:
-        """Return whether the server has an etcd member that is known to be part of a quorum."""
-        return self.parts.get("etcd") == ()
-
-    def as_repaired(self) -> ServerState:
-        """Return the state in which every part that could be measured passes."""
-        unknown = {name: part for name, part in self.parts.items() if isinstance(part, Unknown)}
-        return ServerState({name: unknown.get(name, ()) for name in self.parts})
-
-    def list_regressions(self, before: ServerState) -> Findings:
-        """Return the findings of the first part that passed before, and does not pass now."""
-        for name, part in self.parts.items():
-            if before.parts[name] == () and part != ():
-                return (part.reason,) if isinstance(part, Unknown) else part
-        return ()
 
 
 class Servers(Observer):
     """Queries whose answer about one server does not depend on reaching any particular other."""
 
     @query
-    def states(self) -> Query[dict[Node, ServerState]]:
-        """Return the state of each server."""
-        servers = self.cluster.control_planes
-        states = yield [self._query_state(node) for node in servers]
-        return dict(zip(servers, states, strict=True))
+    def service_states(self, agents: Sequence[Node] = ()) -> Query[dict[Node, NodeState]]:
+        """Return the state of RKE2, the API server and etcd on each server and on these agents."""
+        nodes = (*self.cluster.control_planes, *agents)
+        return dict((yield {node: self._query_services(node) for node in nodes}))
+
+    def states(self, agents: Sequence[Node] = ()) -> dict[Node, NodeState]:
+        """Return the same, together with each node's Node object, CNI agent and kube-proxy."""
+        states = self.service_states(agents)
+        ready = (node for node in states if API_SERVER in states[node].healthy_parts)
+        server = next(ready, self.cluster.api_servers[0])
+        kubelets = self.observer_for(KubeletStatus)
+        nodes = (*self.cluster.control_planes, *agents)
+        queries = {node.name: kubelets.for_node.subquery(node, server) for node in nodes}
+        reported = run_queries(self.client, queries)
+        return {node: NodeState({**states[node].parts, **reported[node.name]}) for node in states}
 
     @query
     def votes(self) -> Query[dict[str, bool]]:
@@ -80,18 +56,18 @@ class Servers(Observer):
             if not member.is_learner
         }
 
-    def _query_state(self, node: Node) -> Query[ServerState]:
-        """Query all parts of one server at once."""
-        checks = {"unit": self._check_unit(node)}
+    def _query_services(self, node: Node) -> Query[NodeState]:
+        """Query all services of one node at once."""
+        checks = {RKE2: self._check_unit(node)}
         if node.runs_api_server:
-            checks["api"] = self._check_api(node)
+            checks[API_SERVER] = self._check_api(node)
         if node.runs_etcd:
-            checks["etcd"] = self._check_member(node)
-        return ServerState((yield {name: or_unknown(check) for name, check in checks.items()}))
+            checks[ETCD] = self._check_member(node)
+        return NodeState((yield {name: or_unknown(check) for name, check in checks.items()}))
 
     def _check_unit(self, node: Node) -> Query[Findings]:
         """Return a finding unless RKE2's unit is running."""
-        unit = yield self.observer_for(Units).rke2.subquery(node)
+        unit = yield self.observer_for(Units).rke2_in_utc.subquery(node)
         return tuple(check_unit_running(unit, node.name))
 
     def _check_api(self, node: Node) -> Query[Findings]:

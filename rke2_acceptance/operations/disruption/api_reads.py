@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.kube import objects
@@ -11,23 +10,16 @@ from rke2_acceptance.cluster.queries.kube.nodes import (
     build_node_list_request,
     parse_nodes,
 )
-from rke2_acceptance.cluster.queries.requests import (
-    HttpResponse,
-    KubeGet,
-    NoResponse,
-    Result,
-)
-from rke2_acceptance.cluster.queries.results import (
-    parse_stdout,
-    require_success,
-)
-from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.nodes.api import build_local_readyz_command, parse_readyz
+from rke2_acceptance.components.control_plane.kubelet_status import read_api_on_server
 
 if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.cluster.queries.query import (
         Query,
+    )
+    from rke2_acceptance.cluster.queries.requests import (
+        KubeGet,
+        Result,
     )
     from rke2_acceptance.operations.disruption.model import Disruption
 
@@ -38,14 +30,7 @@ def read_api(ctx: Context, disruption: Disruption, request: KubeGet) -> Query[Re
     if disruption.has_kubeconfig:
         result = yield request
         return result
-    command = build_local_readyz_command(ctx.cluster, ctx.cluster.api_servers[0].name, request.path)
-    result = yield replace(command, secret=request.secret)
-    try:
-        response = parse_stdout(require_success(result), parse_readyz)
-    except InconclusiveError as error:
-        return NoResponse(request, str(error), result.at, result.seconds)
-    body = response.body.encode()
-    return HttpResponse(request, response.status or 0, body, result.at, result.seconds)
+    return (yield from read_api_on_server(ctx.cluster, ctx.cluster.api_servers[0], request))
 
 
 def read_registered_nodes(ctx: Context, disruption: Disruption) -> Query[dict[str, RegisteredNode]]:

@@ -41,9 +41,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.operations.roll_checks.context import RollContext
 
-CNI_AGENT: Final = r"[^/]+/((rke2-)?canal|calico-node|cilium|kube-flannel(-ds)?)"
-"""Matches `namespace/name` of the DaemonSet of every CNI that RKE2 bundles."""
-
 # The suite, the upgrade controller, RKE2, Kubernetes, kube-vip and hardware discovery change these.
 _MANAGED_LABEL: Final = re.compile(
     rf"{RELEASE_LABEL}|node-role\.kubernetes\.io/master|([^/]+\.)?(upgrade\.cattle\.io"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -17,23 +16,28 @@ from rke2_acceptance.cluster.queries.findings import (
     Fix,
     require_no_findings,
 )
-from rke2_acceptance.cluster.queries.host.units import Units, parse_start_time
+from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.kube import objects
-from rke2_acceptance.cluster.queries.kube.model import LONG_AGO
 from rke2_acceptance.cluster.queries.kube.named_objects import format_kubectl
-from rke2_acceptance.cluster.queries.kube.nodes import Nodes, build_node_request, parse_node
+from rke2_acceptance.cluster.queries.kube.nodes import Nodes, build_node_request
 from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
-from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, require_known
+from rke2_acceptance.cluster.queries.results import Unknown, require_known
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import count_and_name, sanitize
+from rke2_acceptance.components.control_plane.kubelet_status import (
+    CNI_AGENT,
+    check_reported_since_start,
+    get_daemon_set,
+    parse_ready_heartbeat,
+    read_start_time,
+)
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.pods.system_components import format_pod_state
 from rke2_acceptance.operations.disruption.control_plane import check_api_server_ready
 from rke2_acceptance.operations.roll_checks import etcd, versions
-from rke2_acceptance.operations.roll_checks.baseline import CNI_AGENT
 from rke2_acceptance.operations.roll_checks.versions import (
     check_api_version,
     check_kubelet_version,
@@ -51,10 +55,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.pods import Pod
     from rke2_acceptance.operations.roll_checks.context import RollCheck, RollContext
 
-# A kubelet compares its status with the Node's every 10 s, but may not write an unchanged one.
-# Once it has renewed its Lease for this long, the Ready condition is its own in either case.
-_STATUS_CONFIRMED_AFTER: Final = timedelta(minutes=5)
-
 
 def check_service(roll: RollContext) -> Query[Findings]:
     """Return a finding unless RKE2's unit is running. It is `activating` until RKE2 is ready."""
@@ -70,10 +70,7 @@ def check_kubelet(roll: RollContext) -> Query[Findings]:
 
 
 def _check_ready_since_restart(roll: RollContext) -> Query[Findings]:
-    """Return a finding unless the kubelet has reported Ready since RKE2 last started.
-
-    All three times that are compared come from the node's own clock.
-    """
+    """Return a finding unless the kubelet has reported Ready since RKE2 last started."""
     node = roll.node
     unit, heartbeat, node_result = yield (
         roll.query(Units).rke2_in_utc.subquery(node),
@@ -83,12 +80,8 @@ def _check_ready_since_restart(roll: RollContext) -> Query[Findings]:
     findings = check_nodes_ready([heartbeat], roll.limits)
     if heartbeat.node is None or heartbeat.node.ready_status != "True":
         return findings
-    try:
-        started = parse_start_time(unit.started or "")
-    except ParseError:
-        observed = f"the start time of {unit.name} is {excerpt(unit.started or '')}"
-        hint = format_log_hint(node)
-        raise InconclusiveError(Finding(observed, where=node.name, hint=hint)) from None
+    hint = format_log_hint(node)
+    started = read_start_time(node, unit, hint)
     reported = objects.parse_response(node_result, parse_ready_heartbeat)
     if (renewed := heartbeat.lease_renewed_at) is None:
         return findings
@@ -97,28 +90,7 @@ def _check_ready_since_restart(roll: RollContext) -> Query[Findings]:
         f"reports Ready, and renewed its Lease at {renewed:%F %T} UTC.",
         "node.ready",
     )
-    if renewed < started + _STATUS_CONFIRMED_AFTER and min(reported, renewed) < started:
-        finding = Finding(
-            "Ready is stale: the kubelet has not reported since RKE2 restarted",
-            where=node.name,
-            details=[
-                f"RKE2 started at {started:%F %T} UTC by the node's clock",
-                f"the kubelet last reported at {min(reported, renewed):%F %T} UTC",
-            ],
-            hint=format_log_hint(node),
-        )
-        return (finding,)
-    return findings
-
-
-def parse_ready_heartbeat(text: str) -> datetime:
-    """Parse a Node object, and return when its kubelet last wrote the Ready condition."""
-    ready = parse_node(text).get_condition("Ready")
-    if ready is None:
-        raise ParseError("the Node has no Ready condition")
-    if ready.last_heartbeat_time is None or ready.last_heartbeat_time < LONG_AGO:
-        raise ParseError("lastHeartbeatTime is not a timestamp")
-    return ready.last_heartbeat_time
+    return check_reported_since_start(node, started, reported, renewed, hint) or findings
 
 
 def check_api_server(roll: RollContext) -> Query[Findings]:
@@ -152,13 +124,6 @@ def _check_secret_readable(roll: RollContext) -> Query[Findings]:
     return (finding,)
 
 
-def _get_daemon_set(pod: Pod) -> str | None:
-    """Return the pod's DaemonSet as `namespace/name`, or None if it belongs to none."""
-    if pod.controller is None or pod.controller.kind != "DaemonSet":
-        return None
-    return sanitize(f"{pod.namespace}/{pod.controller.name}", 320)
-
-
 def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     """Return a finding for each DaemonSet without a Ready pod on the node, or only for the CNI."""
     node = roll.node
@@ -167,7 +132,7 @@ def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     by_daemon_set = {
         name: pod
         for pod in sorted(pods, key=lambda pod: (pod.healthy, not pod.finished))
-        if (name := _get_daemon_set(pod))
+        if (name := get_daemon_set(pod))
     }
     ready = [name for name, pod in by_daemon_set.items() if pod.healthy]
     roll.record_observed(
@@ -314,7 +279,7 @@ def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
         restarted = [
             pod for pod in pods if pod.restarts > restart_counts.setdefault(pod.uid, pod.restarts)
         ]
-        findings = [_describe_restart(pod) for pod in restarted if _get_daemon_set(pod)]
+        findings = [_describe_restart(pod) for pod in restarted if get_daemon_set(pod)]
         static = [_describe_restart(pod) for pod in restarted if pod.mirror]
         return (*static, *_drop_excused(context, findings))
 
@@ -342,6 +307,6 @@ def _describe_restart(pod: Pod) -> Finding:
     """Return the finding that a container of a static pod or a DaemonSet's pod has restarted."""
     return Finding(
         f"a container of the pod {sanitize(str(pod), 320)} has restarted",
-        where=_get_daemon_set(pod) or "",
+        where=get_daemon_set(pod) or "",
         hint=Diagnose(format_kubectl("describe", "pod", str(pod))),
     )

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Level
 from rke2_acceptance.cluster.queries.kube.named_objects import format_kubectl
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
+from rke2_acceptance.components.control_plane.kubelet_status import CNI_AGENT
 from rke2_acceptance.operations.disruption.acceptances import find_acceptance
-from rke2_acceptance.operations.roll_checks.baseline import CNI_AGENT
 from rke2_acceptance.operations.roll_checks.next_node import list_nodes_that_may_be_down
 from rke2_acceptance.operations.roll_checks.workload_states import (
     WorkloadRecord,

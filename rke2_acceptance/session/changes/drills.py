@@ -35,6 +35,7 @@ from rke2_acceptance.drills.step import build_display_fields
 from rke2_acceptance.procedures.rolls.store import RollStore
 from rke2_acceptance.records.applylog.evidence import SampleFile
 from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.awaited_nodes import find_awaited_parts
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
@@ -312,6 +313,7 @@ class DrillManager:
             run.record_fact("deviation", reason)
 
         check_disruption = self.lab_log.exclude()(DRILL_HEALTH_CHECKS.check_disruption)
+        own_lines = (line for line in run.ledger.read().lines if line.fields.get("gate") == gate_id)
         context = self._context = DrillContext(
             cluster=run.cluster,
             run=run.ledger.run,
@@ -329,6 +331,7 @@ class DrillManager:
             checks=replace(DRILL_HEALTH_CHECKS, check_disruption=check_disruption),
             # The one-time drills lead up to a reset of etcd, which cannot be undone.
             accepted=None if run.current and run.current.gate.one_time else self.accepted,
+            awaited_earlier=find_awaited_parts(own_lines),
             list_hosts_behind=run.client.bastion.list_hosts_behind,
             list_ssh_addresses=run.client.bastion.list_ssh_addresses,
             show_line=lambda line: progress.show_step(build_display_fields(line)),

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
+from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.components.nodes.killall import Killall, check_killall_is_safe
 from rke2_acceptance.components.nodes.restore_guard import RestoreGuards, describe_guard
 from rke2_acceptance.components.restore_drill.workloads_before_restore import (
@@ -57,4 +58,8 @@ DRILL_HEALTH_CHECKS = HealthChecks(
     _check_no_restore_guard,
     _check_killall,
     _check_disruption,
+    read_states=lambda cluster, client, agents: Servers(cluster, client).states(agents),
+    read_service_states=lambda cluster, client, agents: Servers(cluster, client).service_states(
+        agents
+    ),
 )

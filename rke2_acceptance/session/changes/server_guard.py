@@ -1,4 +1,4 @@
-"""Protects the servers during a user's drill, however its test sends its commands.
+"""Protects the nodes during a user's drill, however its test sends its commands.
 
 Such a drill may be a repair, one half of a procedure, or a deliberate total outage. So it may begin
 on an unhealthy cluster, and it may leave a server stopped if it never tries to start it.
@@ -6,6 +6,7 @@ on an unhealthy cluster, and it may leave a server stopped if it never tries to 
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -14,12 +15,12 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Fix,
     Level,
+    combine_findings,
     format_findings,
     get_level,
-    split_into_findings,
 )
 from rke2_acceptance.cluster.queries.host.machine import Machines
-from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.cluster.queries.polling import Deadline, poll_until
 from rke2_acceptance.cluster.queries.results import Unknown, value_or_unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -28,6 +29,15 @@ from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
 from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.node_return import (
+    ETCD,
+    SERVICES,
+    Baseline,
+    NodeState,
+    check_node_returned,
+    describe_unawaited_parts,
+    get_pod_status_delay,
+)
 from rke2_acceptance.drills.safety import DISRUPTION_KINDS
 
 if TYPE_CHECKING:
@@ -36,22 +46,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.polling import OnWait
     from rke2_acceptance.cluster.transport.remote_client import RemoteClient
-    from rke2_acceptance.components.control_plane.servers import ServerState
     from rke2_acceptance.drills.plan import PlanningClient
 
 _LASTING_STOPS: Final = frozenset({CommandEffect.STOP, CommandEffect.KILLALL})
 _SHUTDOWNS: Final = frozenset({CommandEffect.REBOOT, CommandEffect.POWER_OFF})
 _STOPS: Final = _LASTING_STOPS | _SHUTDOWNS | {CommandEffect.RESTART}
-
-
-def _describe_missing_server(node: Node, regressions: Sequence[str]) -> Finding:
-    """Return the finding that a server was healthy before the drill, and is not healthy now."""
-    return Finding(
-        f"{node.name} did not return after the drill",
-        where=node.name,
-        details=[finding.observed for finding in split_into_findings(*regressions)],
-        hint=format_unit_hint(node.name, "rke2-server"),
-    )
 
 
 def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[Node]) -> None:
@@ -65,6 +64,7 @@ def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[
     Servers(cluster, client).votes()
     client.add_note("after each test, these reads repeat until the servers have returned")
     with client.grouping("one of your own commands would take a node down"):
+        Servers(cluster, client).states([node for node in nodes if node in cluster.workers])
         for node in nodes:
             for kind in dict.fromkeys(DISRUPTION_KINDS.values()):
                 assess(cluster, client, Disruption([node], kind), POLICIES[Caller.PLAIN_DRILL])
@@ -75,13 +75,15 @@ def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[
 
 @dataclass
 class ServerGuard:
-    """Follows the servers through one drill, on all of its hosts.
+    """Follows the servers, and the agents that a drill takes down, through all of its tests.
 
     Attributes:
         warnings: The warnings about the current host's test.
         is_repeat: Whether the current host's test repeats one that has left the latch.
         may_be_undoing: Whether the test has stopped a server or is in its teardown. A stop may then
             be a part of its undo, so only an unsafe killall script is refused.
+        awaited: By node name, the parts that the log shows as taken down and not yet returned.
+        log: Writes a change of `awaited` to the log.
     """
 
     cluster: Cluster
@@ -90,16 +92,20 @@ class ServerGuard:
     warnings: list[str] = field(default_factory=list)
     is_repeat: bool = False
     may_be_undoing: bool = False
-    _unhealthy: dict[Node, ServerState] = field(default_factory=dict)
-    _healthy: dict[Node, ServerState] = field(default_factory=dict)
+    awaited: dict[str, frozenset[str]] = field(default_factory=dict)
+    log: Callable[..., object] = field(default=lambda **_fields: None)
+    _unhealthy: dict[Node, NodeState] = field(default_factory=dict)
+    _healthy: Baseline = field(default_factory=dict)
+    _registered: set[Node] = field(default_factory=set)
+    _started: set[Node] = field(default_factory=set)
     _votes: dict[str, bool] = field(default_factory=dict)
     _stopped: set[Node] = field(default_factory=set)
     _stopped_earlier: set[Node] = field(default_factory=set)
-    _absent: dict[Node, ServerState] = field(default_factory=dict)
+    _absent: Baseline = field(default_factory=dict)
     _old_boot_ids: dict[Node, str] = field(default_factory=dict)
 
     def take_over(self, previous: ServerGuard) -> None:
-        """Follow the servers that the run's previous drill has left stopped or without a quorum.
+        """Follow the nodes that the run's previous drill has left stopped or without a quorum.
 
         Otherwise the second half of a procedure would pass, although no server has returned.
         """
@@ -107,17 +113,53 @@ class ServerGuard:
         self._absent = dict(previous._absent)
         self._stopped = previous._stopped.intersection(previous._absent)
         self._stopped_earlier = set(self._stopped)
+        self._registered = set(previous._registered)
 
     def measure_before_test(self) -> None:
         """Record which servers are healthy, and which of etcd's members are up."""
         self.warnings = []
         self.may_be_undoing = False
         self._old_boot_ids = {}
-        states = self._read_states()
+        self._started = set()
+        self._unhealthy = {}
+        # An agent that has returned is not read again for each of the drill's other hosts.
+        for agent in set(self.cluster.workers).difference(self._absent):
+            self._healthy.pop(agent, None)
+        self._add_to_baseline(self.cluster.control_planes)
         self._votes = Servers(self.cluster, self.client).votes()
-        # A server that an earlier host's test has taken down is still expected to return.
-        self._healthy |= {node: state for node, state in states.items() if state.is_healthy}
-        self._unhealthy = {node: states[node] for node in states if node not in self._healthy}
+
+    def _add_to_baseline(self, nodes: Sequence[Node]) -> None:
+        """Record how healthy these nodes are. What an earlier test took down must still return."""
+        states = self._read_states(nodes)
+        if any(states[node].is_running and states[node].unknown_parts for node in nodes):
+            states = self._read_states(nodes)
+        for node in nodes:
+            state = states[node]
+            if not state.is_unregistered:
+                self._registered.add(node)
+            if state.is_running:
+                self._expect(node, state.healthy_parts)
+                for note in describe_unawaited_parts(node, state, self._healthy[node]):
+                    self.add_note(note)
+            elif node not in self._healthy:
+                self._unhealthy[node] = state
+
+    def _expect(self, node: Node, parts: frozenset[str]) -> None:
+        """Add these parts to those that must be healthy after the test."""
+        if parts:
+            self._healthy[node] = parts.union(self._healthy.get(node, ()))
+            self._unhealthy.pop(node, None)
+
+    def _log_awaited(self, baseline: Baseline) -> None:
+        """Log what is now awaited on these nodes, for a later run and for `--clear-latch`."""
+        changes = {
+            node.name: parts
+            for node, parts in baseline.items()
+            if parts != self.awaited.get(node.name, frozenset())
+        }
+        if changes:
+            self.awaited |= changes
+            self.log(awaited={name: sorted(parts) for name, parts in changes.items()})
 
     def is_running(self, node: Node) -> bool:
         """Return whether the node is a healthy server that this drill has not stopped."""
@@ -136,9 +178,20 @@ class ServerGuard:
         for node, node_effects in effects.items():
             self._check_obstacles(node, node_effects)
         self.may_be_undoing |= bool(stopping)
-        for node in servers:
-            for effect in effects[node]:
+        going_down = [node for node in effects if _STOPS.intersection(effects[node])]
+        measured = self._healthy.keys() | self._unhealthy.keys()
+        if agents := [node for node in going_down if node not in measured]:
+            self._add_to_baseline(agents)
+        for node, node_effects in effects.items():
+            for effect in node_effects:
                 self._record_effect(node, effect)
+        self._log_awaited(
+            {
+                node: self._healthy[node].union(self.awaited.get(node.name, ()))
+                for node in going_down
+                if node in self._healthy
+            }
+        )
 
     def _check_obstacles(self, node: Node, effects: Sequence[CommandEffect]) -> None:
         """Refuse an unsafe killall script, and warn about every other obstacle."""
@@ -192,24 +245,33 @@ class ServerGuard:
             )
 
     def _record_effect(self, node: Node, effect: CommandEffect) -> None:
-        """Record whether the server is now meant to stay stopped, and whether it will reboot."""
-        if effect in _LASTING_STOPS:
+        """Record whether the node is now meant to stay stopped, and whether it will reboot."""
+        is_agent = node in self.cluster.workers
+        if effect in _LASTING_STOPS or (is_agent and effect is CommandEffect.POWER_OFF):
             self._stopped.add(node)
-        elif effect is not CommandEffect.DRAIN:
-            self._stopped.discard(node)
-            self._stopped_earlier.discard(node)
-            # Otherwise a repeat would pass, and clear the latch, on the server that it had lost.
-            if self.is_repeat and any(self._votes.values()) and node in self._unhealthy:
-                self._healthy[node] = self._unhealthy.pop(node).as_repaired()
-        if effect in _SHUTDOWNS and not isinstance(boot_id := self._read_boot_id(node), Unknown):
+            self._started.discard(node)
+            return
+        if effect is CommandEffect.DRAIN:
+            return
+        self._stopped.discard(node)
+        self._stopped_earlier.discard(node)
+        # Otherwise a repeat, or a procedure's second half, would pass on the node that was lost.
+        # Without a quorum, however, one server cannot return before the others are started.
+        if any(self._votes.values()) or len(self.cluster.etcd_nodes) <= 1:
+            if self.is_repeat and node in self._unhealthy:
+                self._expect(node, self._unhealthy[node].measured_services)
+            self._expect(node, self.awaited.get(node.name, frozenset()))
+        if effect not in _SHUTDOWNS:
+            self._started.add(node)
+        elif not isinstance(boot_id := self._read_boot_id(node), Unknown):
             self._old_boot_ids[node] = boot_id
 
     def wait_for_servers(self, on_wait: OnWait) -> None:
-        """Wait for the servers that were healthy, and warn about those that stay stopped.
+        """Wait for the nodes that were healthy, and warn about those that stay stopped.
 
         Raises:
-            CheckFailedError: A server has not returned in time.
-            InconclusiveError: No server can be reached.
+            CheckFailedError: A node has not returned in time.
+            InconclusiveError: No server can be reached, or the state of a node is unknown.
         """
         for node, state in self._unhealthy.items():
             problem = "unhealthy" if state.is_reachable else "unreachable"
@@ -229,20 +291,34 @@ class ServerGuard:
             warnings.extend(pending)
             return self._check_servers(warnings)
 
-        try:
+        def wait() -> None:
             poll_until(
                 check_servers,
                 lambda problems: not problems,
                 within=limits.peer_rejoin + (limits.reboot if self._old_boot_ids else 0),
                 every=limits.vip_poll,
-                description="the servers are healthy again",
+                description="the nodes are as healthy as before",
                 on_wait=on_wait,
             )
+
+        self._absent = dict(self._healthy)
+        try:
+            wait()
+            restarted = self._started.union(self._old_boot_ids)
+            if delay := get_pod_status_delay(limits, self._healthy, restarted):
+                time.sleep(delay)
+                wait()
         finally:
             self.warnings += warnings
+            self._log_awaited({node: self._list_awaited_parts(node) for node in self._healthy})
+
+    def _list_awaited_parts(self, node: Node) -> frozenset[str]:
+        """Return the node's parts that have not returned from this test or from an earlier one."""
+        earlier = self.awaited.get(node.name, frozenset())
+        return (earlier - self._healthy[node]).union(self._absent.get(node, ()))
 
     def _list_pending_reboots(self) -> list[str]:
-        """Describe each server that still runs, because a command returns before its reboot."""
+        """Describe each node that still runs, because a command returns before its reboot."""
         return [
             f"{node.name} has not rebooted, although the drill sent a command that may reboot it"
             for node, boot_id in self._old_boot_ids.items()
@@ -250,46 +326,61 @@ class ServerGuard:
         ]
 
     def _check_servers(self, warnings: list[str]) -> str:
-        """Return what is wrong with the servers that must return, and add warnings about others."""
-        states = self._read_states()
+        """Return what is wrong with the nodes that must return, and add warnings about others."""
+        states = self._read_states(list(self._healthy))
         has_lost_quorum = self._has_given_up_quorum(states)
+        has_no_api = self._stopped.issuperset(self.cluster.api_servers)
         findings: list[str] = []
         self._absent = {}
-        for node, before in self._healthy.items():
-            if not (regressions := states[node].list_regressions(before)):
+        for node, expected in self._healthy.items():
+            state = states[node]
+            if not (problems := check_node_returned(node, state, expected)):
                 continue
-            self._absent[node] = before
+            if state.is_unregistered and node in self._registered - self._started:
+                warnings.append(
+                    f"the Node {node.name} was deleted, so the suite did not wait for it"
+                )
+                continue
+            self._absent[node] = expected
             if node in self._stopped:
-                start = Fix(f"on {node.name}: sudo systemctl start --no-block rke2-server")
-                command = adapt_advice(self.cluster, start)
+                unit = get_rke2_unit_name(node).removesuffix(".service")
+                start = Fix(f"on {node.name}: sudo systemctl start --no-block {unit}")
+                advice = (
+                    f"; start it {adapt_advice(self.cluster, start)}" if state.is_reachable else ""
+                )
                 drill = "an earlier drill" if node in self._stopped_earlier else "the drill"
-                warnings.append(f"{drill} has left {node.name} stopped; start it {command}")
-            elif has_lost_quorum and states[node].is_reachable:
+                warnings.append(f"{drill} has left {node.name} stopped{advice}")
+            elif has_lost_quorum and state.is_reachable:
                 warnings.append(f"{node.name} has no quorum until the stopped servers are started")
+            elif has_no_api and state.is_running:
+                warnings.append(f"{node.name} has no API until the stopped servers are started")
+            elif expected.intersection(SERVICES, state.unknown_parts):
+                # It answered before the drill, so its silence is the drill's result.
+                observed = f"{node.name} did not return after the drill"
+                findings.append(problems[0].copy_with(observed=observed, level=Level.FAIL))
             else:
-                findings.append(_describe_missing_server(node, regressions))
-        if not findings:
-            return ""
-        if not any(state.is_reachable for state in states.values()):
+                findings += problems
+        if findings and not any(state.is_reachable for state in states.values()):
             raise InconclusiveError(format_findings(findings, "no server answers after the drill"))
-        return format_findings(findings)
+        return format_findings(combine_findings(findings, ()))
 
-    def _has_given_up_quorum(self, states: Mapping[Node, ServerState]) -> bool:
+    def _has_given_up_quorum(self, states: Mapping[Node, NodeState]) -> bool:
         """Return whether etcd has no quorum, and cannot have one without the stopped servers."""
         members = self.cluster.etcd_nodes
         if self._stopped.isdisjoint(members):
             return False
         # A member may outlive `systemctl stop`, so a stop alone does not prove the loss.
-        if any(state.has_etcd_leader for state in states.values()):
+        if any(ETCD in state.healthy_parts for state in states.values()):
             return False
         quorum = count_quorum(min_voters=max(len(members), len(self._votes)))
         return sum(map(self.is_running, members)) < quorum
 
-    def _read_states(self) -> dict[Node, ServerState]:
-        """Return the present state of each server."""
+    def _read_states(self, nodes: Sequence[Node]) -> dict[Node, NodeState]:
+        """Return the present state of each server, and of the agents among these nodes."""
         self.client.clear_cache()
-        return Servers(self.cluster, self.client).states()
+        agents = [node for node in nodes if node in self.cluster.workers]
+        return Servers(self.cluster, self.client).states(agents)
 
     def _read_boot_id(self, node: Node) -> str | Unknown:
-        """Return the server's present boot ID."""
+        """Return the node's present boot ID."""
         return value_or_unknown(partial(Machines(self.cluster, self.client).boot_id.refresh, node))

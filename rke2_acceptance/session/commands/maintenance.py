@@ -11,6 +11,7 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.workstation.installation import COMMAND
+from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
 from rke2_acceptance.components.secrets.cleanup_stop import (
     STOP_FILE_PREFIX,
@@ -19,10 +20,13 @@ from rke2_acceptance.components.secrets.cleanup_stop import (
     list_checked_credentials,
 )
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
+from rke2_acceptance.drills.node_return import RKE2, check_node_returned
 from rke2_acceptance.drills.notes import summarize_finding
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.awaited_nodes import find_awaited_parts
 from rke2_acceptance.records.applylog.state.drills import (
+    UNDO_SUFFIX,
     find_running_drills,
     find_unfinished_drills,
 )
@@ -140,7 +144,7 @@ def _clear_latch(run: Run, locks: DrillLocks, _decision: str) -> dict[str, Any]:
     findings, inconclusive = unfinished_drills.inspect_cluster_after_drill(
         cluster, run.client, workers, include_leftovers=False
     )
-    problems = [*findings, *inconclusive]
+    problems = [*findings, *inconclusive, *_check_agents_of_drills(run)]
     runs = dict.fromkeys(drill.run for drill in find_unfinished_drills(run.ledger.read().lines))
     problems += [f"run {other} is still running" for other in runs if may_be_running(run, other)]
     for drill in drills:
@@ -159,6 +163,26 @@ def _clear_latch(run: Run, locks: DrillLocks, _decision: str) -> dict[str, Any]:
     locks.clear_latch()
     message = format_findings([message, *_describe_cleanup_stops(run, locks)])
     return {"what": message, "whole": not problems, "now": problems}
+
+
+def _check_agents_of_drills(run: Run) -> Iterator[Finding]:
+    """Yield a finding for each agent of an open drill that has not returned, unless deleted."""
+    log = run.ledger.read()
+    gate_ids = {undo.gate.removesuffix(UNDO_SUFFIX) for undo in log.open_undos}
+    # The suite does not recognize every command with which a test can stop its own host.
+    expected = {alarm.host: frozenset({RKE2}) for alarm in log.alarms.by_key.values() if alarm.host}
+    expected |= find_awaited_parts(
+        line
+        for line in log.lines
+        if line.kind is LineKind.LATCH or line.fields.get("gate") in gate_ids
+    )
+    agents = [node for node in run.cluster.workers if node.name in expected]
+    if not agents:
+        return
+    states = Servers(run.cluster, run.client).states(agents)
+    for agent in agents:
+        if not states[agent].is_unregistered:
+            yield from check_node_returned(agent, states[agent], expected[agent.name])
 
 
 def _describe_cleanup_stops(run: Run, locks: DrillLocks) -> Iterator[str]:

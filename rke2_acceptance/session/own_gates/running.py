@@ -16,7 +16,9 @@ from rke2_acceptance.common.messages.text import join_lines
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.escaping import to_single_line
+from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.redaction.redact import redact
+from rke2_acceptance.records.applylog.state.awaited_nodes import find_awaited_parts
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.checks.observation import LATE_ERROR, has_asserted
@@ -199,6 +201,11 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     key = get_logged_key(item)
     is_repeat = run.drills.has_seen_latch or key in run.ledger.read().alarms.by_key
     guard.is_repeat = is_repeat
+    guard.awaited = find_awaited_parts(run.ledger.read().lines)
+    # Unlike `log_step`, this does not count as a change that the test has made.
+    guard.log = partial(
+        run.write_log, LineKind.STEP, step="check the nodes", gate=attempt.gate.id, state="done"
+    )
     locks.set_drill_latch(key, run.ledger.run)
     if not log(RUNNING_TEST, state="sending", host=_get_host(attempt)):
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)

@@ -1,6 +1,7 @@
 """A healthy fake cluster on which the built-in drills run in process."""
 
 import json
+import re
 from dataclasses import dataclass, field, replace
 
 from rke2_acceptance.cluster.queries.requests import (
@@ -23,7 +24,7 @@ from selftests.components.texts import (
     unit,
 )
 from selftests.components.world import AT, Reply, World, build_result, healthy
-from selftests.drills.refusals.harness import BOOT_ID, Hosts, ask_only
+from selftests.drills.refusals.harness import BOOT_ID, NO_RESPONSE, Hosts, ask_only
 
 _ROOT_MOUNT = "/dev/sda1 / ext4 rw 0 0\n"
 UNIT_FILES = "\0file \0[Service]\nExecStart=/usr/local/bin/rke2 server\n"
@@ -83,6 +84,15 @@ class ClusterHosts(Hosts):
         return self._answer_command(request)
 
     def _answer_command(self, request):
+        command = request.command.removeprefix("TZ=UTC ")
+        if api_path := re.search(r"127.0.0.1:6443'?(/api[^']*)", command):
+            response = self._get_objects(KubeGet(api_path[1], 0))
+            return build_result(request, Reply(f"{response.body.decode()}\n{response.status}"))
+        if "127.0.0.1:2381" in command:
+            return build_result(request, NO_RESPONSE)
+        return self._answer_from_replies(replace(request, command=command))
+
+    def _answer_from_replies(self, request):
         command = request.command.replace(" --noproxy '*'", "")
         for world in (self, self.servers):
             if replies := world.replies.get((request.host, command)):

@@ -67,6 +67,8 @@ PASSING_CHECKS = HealthChecks(
     check_no_restore_guard=lambda *_: (),
     check_killall=lambda *_: (),
     check_disruption=ask_only(Question.WAY_IN),
+    read_states=lambda *_: {},
+    read_service_states=lambda *_: {},
 )
 
 WAITING = ("loaded", "active", "waiting")

@@ -12,6 +12,7 @@ from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
 from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
 from rke2_acceptance.drills.health import HealthChecks
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
+from rke2_acceptance.drills.node_return import CNI_POD, NodeState
 from rke2_acceptance.drills.recovery import UndoFailedError
 from selftests.components.world import Reply
 from selftests.drills.refusals.harness import (
@@ -467,3 +468,18 @@ def test_an_outage_does_not_fail_a_drill_whose_fault_never_began(hosts, drill):
     hosts.intercept("--on-active", FAILURE)
     with pytest.raises(InconclusiveError, match="the undo timer is not armed"):
         run(drill, Monitor(".xx."))
+
+
+@pytest.mark.parametrize("is_repeat", [False, True])
+def test_a_pod_that_the_drill_has_broken_fails_it_after_the_timer_is_removed(hosts, is_repeat):
+    def read_states(cluster, _client, _agents):
+        is_broken = is_repeat or "disarm" in hosts.changes
+        return {cluster.node(TARGET): NodeState({CNI_POD: ("it crashes",) if is_broken else ()})}
+
+    checks = replace(PASSING_CHECKS, read_states=read_states, read_service_states=read_states)
+    context = hosts.build_context(checks=checks)
+    if is_repeat:
+        context.awaited_earlier = {TARGET: frozenset({CNI_POD})}
+    with pytest.raises(UndoFailedError, match=f"{TARGET} did not return.*it crashes"):
+        run(StopService(context))
+    assert hosts.changes == [*WHOLE_DRILL, "latch"]

@@ -13,6 +13,7 @@ from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.components.workers.worker_drill import UNSCHEDULABLE_TAINT
 from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
+from rke2_acceptance.drills.node_return import NODE_OBJECT
 from rke2_acceptance.drills.recovery import UndoFailedError
 from selftests.components.joined import LONG_AGO, WORKERS, at, pod_object
 from selftests.components.world import Reply
@@ -480,9 +481,11 @@ def test_a_worker_that_fails_again_after_the_waits_fails_the_drill(hosts):
 
 
 def test_a_worker_has_not_recovered_while_it_is_not_ready(hosts):
+    drill = hosts.build_drill(WorkerReboot)
+    drill.context.baseline = {drill.target: frozenset({NODE_OBJECT})}
     hosts.kubernetes.ready(REBOOTED, "False")
-    with pytest.raises(CheckFailedError, match="Cilium agent are Ready"):
-        hosts.build_drill(WorkerReboot).wait_for_recovery()
+    with pytest.raises(CheckFailedError, match=f"{REBOOTED} is not Ready"):
+        drill.wait_for_recovery()
 
 
 def test_with_another_cni_every_daemonset_must_return_but_no_other_pod():

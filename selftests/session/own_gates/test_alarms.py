@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.milestones import (
     RUNNING_TEST,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.drills.node_return import NODE_OBJECT, RKE2, NodeState
 from rke2_acceptance.drills.step import format_id_for_unit, format_step_unit_name
 from rke2_acceptance.drills.units import build_transient_unit_request
 from rke2_acceptance.procedures import gates
@@ -29,6 +30,7 @@ from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuse
 from rke2_acceptance.records.report.advice import get_next_step
 from rke2_acceptance.records.report.drill_advice import list_undo_steps
 from rke2_acceptance.session.arguments.invocation import FIXTURES_PACKAGE
+from rke2_acceptance.session.commands import maintenance
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.outcomes import NotRunError
 from selftests.drills.refusals.harness import Hosts, runbook_cluster
@@ -254,3 +256,30 @@ def test_advice_keeps_the_scenario_file_that_simulates_a_users_software(story, o
     blocked = build_record("shop.1", "BLOCKED", title="It fails over.")
     story.add(LineKind.GATE, "blocked", identity=IDENTITY, **blocked.to_fields())
     assert get_advice(story).endswith(f" --lab {expected}")
+
+
+@pytest.mark.parametrize("is_own_host", [True, False])
+@pytest.mark.parametrize(
+    ("parts", "is_reported"),
+    [
+        ({RKE2: ("stopped",), NODE_OBJECT: ()}, True),
+        ({RKE2: (), NODE_OBJECT: ()}, False),
+        ({RKE2: ("stopped",)}, False),
+    ],
+    ids=["stopped", "returned", "deleted"],
+)
+def test_clearing_the_latch_checks_the_agents_of_the_drill(
+    story, monkeypatch, is_own_host, parts, is_reported
+):
+    agent = runbook_cluster().workers[0]
+    if is_own_host:
+        start(story, agent.name)
+    else:
+        start(story).add(LineKind.STEP, gate="shop.1", step="check", awaited={agent.name: [RKE2]})
+    monkeypatch.setattr(maintenance.Servers, "states", lambda *_: {agent: NodeState(parts)})
+    run = Mock(cluster=runbook_cluster())
+    run.ledger.read.return_value = story.log
+    assert any(maintenance._check_agents_of_drills(run)) == is_reported
+    story.add(LineKind.LATCH, state="cleared", whole=True)
+    run.ledger.read.return_value = story.log
+    assert not any(maintenance._check_agents_of_drills(run))

@@ -7,13 +7,14 @@ import pytest
 
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.components.control_plane.servers import ServerState
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
 from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.node_return import ETCD, NODE_OBJECT, RKE2, NodeState
 from rke2_acceptance.session.changes import server_guard
 from selftests.drills.refusals.harness import runbook_cluster
 
 FIRST, SECOND, THIRD = runbook_cluster().control_planes
+AGENT = runbook_cluster().workers[0]
 
 
 class FakeServers:
@@ -25,10 +26,11 @@ class FakeServers:
         self.guard = server_guard.ServerGuard(replace(cluster, limits=limits), Mock(), Mock())
         self.down = set()
         self.unreachable = set()
+        self.deleted = set()
         self.boot_id = "old"
 
-    def states(self):
-        return {node: self._get_state(node) for node in (FIRST, SECOND, THIRD)}
+    def states(self, agents):
+        return {node: self._get_state(node) for node in (FIRST, SECOND, THIRD, *agents)}
 
     def votes(self):
         return {node.name: self._is_voting(node) for node in (FIRST, SECOND, THIRD)}
@@ -54,9 +56,11 @@ class FakeServers:
 
     def _get_state(self, node):
         if node in self.unreachable:
-            return ServerState(dict.fromkeys(["unit", "etcd"], Unknown("no response")))
+            return NodeState(dict.fromkeys([RKE2, ETCD], Unknown("no response")))
         unit = ("RKE2 is stopped",) if node in self.down else ()
-        return ServerState({"unit": unit, "etcd": () if self._is_voting(node) else ("no leader",)})
+        if node == AGENT:
+            return NodeState({RKE2: unit} | ({} if node in self.deleted else {NODE_OBJECT: ()}))
+        return NodeState({RKE2: unit, ETCD: () if self._is_voting(node) else ("no leader",)})
 
 
 @pytest.fixture
@@ -173,6 +177,35 @@ def test_a_server_that_is_about_to_reboot_has_not_returned_yet(servers):
     guard.wait_for_servers(lambda *_: setattr(servers, "boot_id", "new"))
     assert servers.boot_id == "new"
     assert guard.warnings == []
+
+
+@pytest.mark.parametrize("effect", ["STOP", "KILLALL", "POWER_OFF"])
+def test_a_stopped_agent_is_awaited_only_once_a_later_run_starts_it(servers, effect):
+    first = servers.guard
+    first.measure_before_test()
+    servers.send(AGENT, effect)
+    servers.down = {AGENT}
+    first.wait_for_servers(Mock())
+    assert "start --no-block rke2-agent" in first.warnings[-1]
+    second = server_guard.ServerGuard(first.cluster, Mock(), Mock(), awaited=first.awaited)
+    second.measure_before_test()
+    second.admit_commands({AGENT: [CommandEffect.START]})
+    with pytest.raises(CheckFailedError, match=f"{AGENT.name} did not return"):
+        second.wait_for_servers(Mock())
+    servers.down = set()
+    second.wait_for_servers(Mock())
+    assert not any(second.awaited.values())
+
+
+def test_a_deleted_agent_is_awaited_only_if_the_drill_starts_it(servers):
+    servers.guard.measure_before_test()
+    servers.send(AGENT, "REBOOT")
+    servers.deleted = {AGENT}
+    servers.guard.wait_for_servers(Mock())
+    assert "was deleted" in servers.guard.warnings[-1]
+    servers.send(AGENT, "START")
+    with pytest.raises(CheckFailedError, match="its Node existed before the drill"):
+        servers.guard.wait_for_servers(Mock())
 
 
 HARD_STOP = """

@@ -29,6 +29,10 @@ class CommandEffect(Enum):
     DRAIN = auto()
 
 
+STOPPING_EFFECTS: Final = frozenset(CommandEffect) - {CommandEffect.START, CommandEffect.DRAIN}
+
+_ROOT_NAMES: Final = frozenset({"root", "#0"})
+_KNOWN_WRAPPERS: Final = frozenset({"flock", "runuser", "unshare", "taskset", "chrt", "strace"})
 _RKE2_UNITS: Final = ("rke2-server.service", "rke2-agent.service")
 _KILLALL: Final = "rke2-killall"
 _SYSRQ_TRIGGER: Final = "/proc/sysrq-trigger"
@@ -101,6 +105,19 @@ def list_effects(
     return [effect for effect in _Script(command, units, stdin).find_effects() if effect]
 
 
+def list_root_effects(
+    command: str, units: Sequence[str], stdin: str, *, is_root: bool
+) -> list[CommandEffect]:
+    """Return only those effects that root causes. `is_root` describes the login user.
+
+    An unknown program that gets the path of the killall script is not assumed to run it.
+    """
+    found: list[CommandEffect] = []
+    script = _RootScript(command, units, stdin, found, is_root=is_root)
+    script.collect(script.find_effects())
+    return found
+
+
 def only_starts_rke2(command: str) -> bool:
     """Return whether a command line starts RKE2's unit, and does nothing else."""
     return set(_Script(command, _RKE2_UNITS).find_effects()) == {CommandEffect.START}
@@ -163,7 +180,13 @@ class _Script:
             yield effect
         else:
             yield None
-            yield from self._read_command(_find_wrapped_command(program, arguments))
+            yield from self._read_unknown_program(program, arguments)
+
+    def _read_unknown_program(
+        self, program: str, arguments: list[str]
+    ) -> Iterator[CommandEffect | None]:
+        """Yield the effects of the command that the program seems to run."""
+        return self._read_command(_find_wrapped_command(program, arguments))
 
     def _read_data_program(self, program: str, arguments: list[str]) -> CommandEffect | None:
         """Keep the text that may run later, and return the effect of a write to the kernel."""
@@ -230,6 +253,84 @@ class _Script:
         if program == "kubectl" and "drain" in arguments:
             return CommandEffect.DRAIN
         return CommandEffect.STOP if program == "rke2-uninstall.sh" else None
+
+
+class _RootScript(_Script):
+    """A script that follows changes of the user, and adds the effects that root causes to a list.
+
+    Each command collects its own effects and yields none, because the one around it may have
+    another user.
+    """
+
+    def __init__(
+        self,
+        text: str,
+        units: Sequence[str],
+        stdin: str,
+        found: list[CommandEffect],
+        *,
+        is_root: bool,
+    ) -> None:
+        super().__init__(text, units, stdin)
+        self._found = found
+        self._is_root = is_root
+
+    def collect(self, effects: Iterator[CommandEffect | None]) -> None:
+        """Read the effects, and keep them if the current user is root."""
+        for effect in effects:
+            if effect and self._is_root:
+                self._found.append(effect)
+
+    def _read_script(self, text: str, stdin: str = "") -> Iterator[CommandEffect | None]:
+        """Read a script that the current user runs."""
+        return _RootScript(
+            text, self._units, stdin, self._found, is_root=self._is_root
+        ).find_effects()
+
+    def _read_command(self, words: list[str]) -> Iterator[CommandEffect | None]:
+        """Collect the effects of one simple command, as the user to whom it switches."""
+        was_root = self._is_root
+        if user := _find_target_user(words):
+            self._is_root = user in _ROOT_NAMES
+        self.collect(super()._read_command(words))
+        self._is_root = was_root
+        return iter(())
+
+    def _read_unknown_program(
+        self, program: str, arguments: list[str]
+    ) -> Iterator[CommandEffect | None]:
+        """Read the wrapped command, unless it may be a mere path of the killall script."""
+        wrapped = _find_wrapped_command(program, arguments)
+        if wrapped and _KILLALL in wrapped[0] and program not in _KNOWN_WRAPPERS:
+            return iter(())
+        return self._read_command(wrapped)
+
+
+def _find_target_user(words: list[str]) -> str | None:
+    """Return the user to whom a command switches with sudo or the like, or None if it does not."""
+    user = None
+    switching_program = ""
+    remaining = iter(words)
+    for word in remaining:
+        if basename(word) in {"sudo", "doas", "su", "runuser"}:
+            switching_program = basename(word)
+            user = "root"
+        elif not switching_program:
+            continue
+        elif word in {"-u", "--user"}:
+            user = next(remaining, user)
+            switching_program = ""
+        elif word.startswith("--user="):
+            user = word.removeprefix("--user=")
+            switching_program = ""
+        elif switching_program in {"sudo", "doas"}:
+            if not word.startswith("-"):
+                switching_program = ""
+        elif re.fullmatch("-[a-z]*[cs]", word):
+            next(remaining, None)  # This is the command or the shell of su.
+        elif not word.startswith("-"):
+            return word
+    return user
 
 
 def _find_wrapped_command(program: str, arguments: list[str]) -> list[str]:

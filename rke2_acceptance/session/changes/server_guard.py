@@ -27,7 +27,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.control_plane.servers import Servers
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.drills.disruptive_commands import CommandEffect
+from rke2_acceptance.drills.disruptive_commands import STOPPING_EFFECTS, CommandEffect
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.node_return import (
     ETCD,
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
 
 _LASTING_STOPS: Final = frozenset({CommandEffect.STOP, CommandEffect.KILLALL})
 _SHUTDOWNS: Final = frozenset({CommandEffect.REBOOT, CommandEffect.POWER_OFF})
-_STOPS: Final = _LASTING_STOPS | _SHUTDOWNS | {CommandEffect.RESTART}
 
 
 def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[Node]) -> None:
@@ -172,13 +171,13 @@ class ServerGuard:
             DrillRefusedError: None of the commands may be sent.
         """
         servers = [node for node in effects if node in self.cluster.control_planes]
-        stopping = [node for node in servers if _STOPS.intersection(effects[node])]
+        stopping = [node for node in servers if STOPPING_EFFECTS.intersection(effects[node])]
         if stopping and not self.may_be_undoing:
             self._require_quorum_survives(stopping)
         for node, node_effects in effects.items():
             self._check_obstacles(node, node_effects)
         self.may_be_undoing |= bool(stopping)
-        going_down = [node for node in effects if _STOPS.intersection(effects[node])]
+        going_down = [node for node in effects if STOPPING_EFFECTS.intersection(effects[node])]
         measured = self._healthy.keys() | self._unhealthy.keys()
         if agents := [node for node in going_down if node not in measured]:
             self._add_to_baseline(agents)

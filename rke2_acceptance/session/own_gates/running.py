@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -27,15 +28,20 @@ from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
 from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.own_gates import inspection
+from rke2_acceptance.session.own_gates.unmarked_drills import UnmarkedDrillGuard
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
+    from rke2_acceptance.procedures.gates import Gate
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 
 _UNWRITABLE_LOG_MESSAGE: Final = "the apply log cannot be written, so the drill was not started"
 _STARTED_DRILL: Final[pytest.StashKey[GateAttempt]] = pytest.StashKey()
+ADMIT_AS_DRILL: Final[pytest.StashKey[Callable[[Gate], None]]] = pytest.StashKey()
+"""Applies a drill's admission to a test that was admitted without the marker."""
+_UNMARKED_GUARD: Final[pytest.StashKey[UnmarkedDrillGuard]] = pytest.StashKey()
 _MAX_WARNING_LENGTH: Final = 600
 
 
@@ -77,7 +83,31 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         inspection.require_body(item)
     if attempt.drill_admitted and gate.is_user_code:
         _start_drill(item, run, attempt)
-        item.stash[_STARTED_DRILL] = attempt
+    elif not attempt.drill_admitted:
+        is_authorized = _may_become_drill(item, run, attempt)
+        start = partial(_start_unmarked_drill, item, run, attempt) if is_authorized else None
+        item.stash[_UNMARKED_GUARD] = UnmarkedDrillGuard(run, attempt, start)
+        run.client.on_send = item.stash[_UNMARKED_GUARD].check_requests
+
+
+def _may_become_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> bool:
+    """Return whether `--authorize` covers a test without the marker."""
+    gate = attempt.gate
+    if not (run.drills.authorized_by and gate.is_user_code and ADMIT_AS_DRILL in item.stash):
+        return False
+    return not item.config.option.scope or run.drills.is_in_scope(gate)
+
+
+def _start_unmarked_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
+    """Admit a running test as a plain drill and start it, or raise `NotRunError`."""
+    gate = replace(attempt.gate, drill=True, needs_authorization=True, reads="")
+    attempt.results += run.client.pop_evidence()
+    run.drills.scope |= {gate.id}
+    with run.drills.lab_log.exclude():
+        item.stash[ADMIT_AS_DRILL](gate)
+        _start_drill(item, run, attempt)
+    attempt.gate = gate
+    attempt.drill_admitted = True
 
 
 @pytest.hookimpl(wrapper=True, specname="pytest_runtest_setup")
@@ -95,13 +125,15 @@ def pytest_runtest_setup_refusal(item: pytest.Item) -> Generator[None]:
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Keep a drill from passing after a refusal, without a fault, or with one left."""
     run = get_run(item)
-    activity = run.drill_activity if run else None
     try:
         yield
     except Exception:
+        activity = run.drill_activity if run else None
         # A test that has caught the refusal usually fails next, because nothing has stopped.
         if activity is None or activity.refusal is None or activity.may_have_left_changes:
             raise
+    # A test without the marker may have become a drill in the meantime.
+    activity = run.drill_activity if run else None
     if activity and activity.refusal:
         raise activity.refusal
     if activity is None or activity.context is None:
@@ -128,18 +160,23 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     """Wait for the servers after a drill's fixtures have had their chance to start them."""
     run = get_run(item)
-    activity = run.drill_activity if run else None
-    if run is None or activity is None:
+    if run is None:
         return (yield)
-    activity.guard.may_be_undoing = True
+    if run.drill_activity:
+        run.drill_activity.guard.may_be_undoing = True
+    elif _UNMARKED_GUARD in item.stash:
+        item.stash[_UNMARKED_GUARD].is_in_teardown = True
+    else:
+        return (yield)
     try:
         yield
     except DrillRefusedError as refusal:
         raise InconclusiveError(str(refusal)) from None
     finally:
         run.client.on_send = do_nothing
+        activity = run.drill_activity
         # After a failed undo, `run_drill` has already waited in vain.
-        if not activity.awaits_recovery:
+        if activity and not activity.awaits_recovery:
             _wait_for_servers(item, run, activity)
 
 
@@ -211,6 +248,7 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
         raise InconclusiveError(_UNWRITABLE_LOG_MESSAGE)
     run.client.clear_cache()
     run.client.pop_evidence()
+    item.stash[_STARTED_DRILL] = attempt
     run.drill_activity = DrillActivity(is_repeat, guard, run.drills.lab_log)
     run.client.on_send = run.drill_activity.record_requests
 

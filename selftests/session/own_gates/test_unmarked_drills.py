@@ -1,0 +1,99 @@
+"""A test without the marker `drill` takes no node down unless the run is authorized."""
+
+from datetime import UTC, datetime
+from unittest.mock import Mock
+
+import pytest
+
+from rke2_acceptance.cluster.queries.requests import HostCommand
+from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.drills.disruptive_commands import list_root_effects
+from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
+from rke2_acceptance.session.own_gates.unmarked_drills import UnmarkedDrillGuard
+from selftests.drills.refusals.harness import TARGET, runbook_cluster
+
+
+@pytest.fixture
+def guard():
+    run = Mock(cluster=runbook_cluster(), drill_activity=None, notes=[])
+    return UnmarkedDrillGuard(run, GateAttempt(Mock(), None, "own.1", datetime.now(UTC)), None)
+
+
+def send(guard, command):
+    guard.check_requests([HostCommand(TARGET, command, 1.0)])
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "sudo -n /bin/sh -c /usr/local/bin/rke2-killall.sh",
+        "true && sudo -u root systemctl restart rke2-server",
+        "sudo systemd-run -u later --on-active=1 systemctl reboot",
+        "sudo flock /run/lock/a rke2-killall.sh",
+        "sudo -u app sh -c 'sudo poweroff'",
+        "sudo su - -c reboot",
+        "sudo sh -c 'echo b > /proc/sysrq-trigger'",
+    ],
+)
+def test_a_command_that_takes_the_node_down_as_root_is_refused(guard, command):
+    with pytest.raises(pytest.skip.Exception, match=r"pytest\.mark\.drill"):
+        send(guard, command)
+    assert guard.attempt.not_run.verdict is Verdict.UNAUTHORIZED
+
+
+@pytest.mark.parametrize(
+    ("command", "has_note"),
+    [
+        ("sudo true; systemctl stop rke2-server", True),
+        ("sudo -n -u nobody /bin/sh -c reboot", True),
+        ("sudo su nobody -c reboot", True),
+        ("sudo runuser -u nobody -- /bin/sh -c reboot", True),
+        ("sudo audit-file /usr/local/bin/rke2-killall.sh", True),
+        ("sudo systemctl start rke2-server", False),
+        ("sudo grep reboot /usr/local/bin/rke2-killall.sh", False),
+    ],
+)
+def test_other_commands_are_sent(guard, command, has_note):
+    guard.start_drill = Mock(side_effect=AssertionError)
+    send(guard, command)
+    assert guard.run.add_note.called == has_note
+
+
+def test_a_root_login_needs_no_sudo():
+    assert list_root_effects("reboot", [], "", is_root=True)
+
+
+def test_a_teardown_is_refused_without_replacing_the_verdict_of_its_test(guard):
+    guard.is_in_teardown = True
+    with pytest.raises(InconclusiveError, match="was not sent"):
+        send(guard, "sudo reboot")
+    assert guard.attempt.not_run is None
+
+
+def test_an_authorized_test_must_still_be_admitted_as_a_drill(guard):
+    guard.start_drill = Mock(side_effect=NotRunError(Verdict.BLOCKED, "the latch is set"))
+    with pytest.raises(pytest.skip.Exception, match="BLOCKED: the latch is set"):
+        send(guard, "sudo reboot")
+
+
+RESTARTS = """
+phase("own", "Restarts")
+
+@gate("own.1", on="server")
+def test_restart(host):
+    with host.sudo():
+        host.check_output("/usr/local/bin/rke2-killall.sh; systemctl start --no-block rke2-server")
+"""
+
+
+@pytest.mark.thorough
+def test_with_authorization_the_test_is_a_drill_that_waits_for_its_node(repository):
+    repository.write(RESTARTS)
+    assert "pytest.mark.drill" in repository.run("--gate=own.1", status=1)
+    assert list(repository.verdicts.values()) == ["UNAUTHORIZED"] * 3
+    faults = "server-start-fails: {node: server-1}, limit: {name: peer_rejoin, value: 0.1}"
+    (repository.path / "faults.yaml").write_text(f"name: faults\nfaults: [{faults}]")
+    output = repository.run("--gate=own.1", "--authorize=Ana", "--scenario=faults.yaml", status=1)
+    assert "UNDO NOT CONFIRMED" in output
+    assert "pytest.mark.drill" in output
+    assert list(repository.verdicts.values()) == ["FAIL", "BLOCKED", "BLOCKED"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -45,6 +46,8 @@ from rke2_acceptance.session.state import CLUSTER
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+_RUN_ID_PATTERN = re.compile(r"\d{8}T\d{6}Z-[0-9a-f]+")
+
 
 def run_maintenance_command(config: pytest.Config) -> bool:
     """Release the lock or clear the latch, log it, and return whether nothing needs a repair."""
@@ -79,7 +82,7 @@ def run_maintenance_command(config: pytest.Config) -> bool:
             run.client.close()
             run.live.clear()
         needs_repair = bool(open_undos or fields.get("now"))
-        resolved &= not needs_repair
+        resolved &= not (needs_repair or fields.get("refused"))
         lines = [
             *map(summarize_finding, split_into_findings(fields["what"])),
             f"recorded as the decision of {decision}",
@@ -205,20 +208,15 @@ def _describe_cleanup_stops(run: Run, locks: DrillLocks) -> Iterator[str]:
             )
 
 
-def _release_lock(run: Run, locks: DrillLocks, decision: str) -> dict[str, Any]:
-    """Release the lock, unless the reason names a dead run and another run has taken it since."""
+def _release_lock(_run: Run, locks: DrillLocks, decision: str) -> dict[str, Any]:
+    """Release the lock, unless the reason names runs and its holder is not among them."""
     owner = locks.read_lock_owner()
     if "lock" not in locks.list_flags():
         return {"what": "there was no lock"}
     holder = f" of {owner.get('name')} (run {owner.get('run')})" if owner else ""
-    named_runs = [
-        drill.run for drill in unfinished_drills.list_abandoned_drills(run) if drill.run in decision
-    ]
-    if named_runs and owner.get("run", named_runs[0]) not in named_runs:
-        return {
-            "what": (
-                f"run {named_runs[0]} no longer holds the lock; the lock{holder} was not released"
-            )
-        }
+    named_runs = _RUN_ID_PATTERN.findall(decision)
+    if named_runs and owner.get("run") and owner["run"] not in named_runs:
+        message = f"run {named_runs[0]} no longer holds the lock; the lock{holder} was not released"
+        return {"what": message, "refused": True}
     locks.force_unlock()
     return {"what": f"the lock{holder} is released"}

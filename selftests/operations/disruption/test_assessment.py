@@ -8,7 +8,10 @@ from rke2_acceptance.cluster.queries.findings import Level
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.server_ports import ServerPort, ServerPorts
-from rke2_acceptance.operations.disruption.model import Question
+from rke2_acceptance.drills.health import DisruptionKind
+from rke2_acceptance.operations.disruption.assessment import assess
+from rke2_acceptance.operations.disruption.model import Disruption, Question
+from rke2_acceptance.operations.disruption.policy import Response
 from rke2_acceptance.operations.health.checks.firewall import check_server_ports
 from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.procedures.gates import Phase
@@ -160,3 +163,12 @@ def test_the_option_reaches_a_drill_outside_f6(tmp_path):
     result = suite(*options, "--gate=W-1", "--accept=next.volumes: scratch data")
     assert verdicts(reports)["W-1"] == "PASS", result.text
     assert any("scratch data" in str(line.get("why")) for line in log_lines(reports))
+
+
+def test_an_obstacle_is_found_although_the_client_has_cached_a_healthy_result(lab):
+    client = ways.Client(lab)
+    disruption = Disruption([lab.cluster.node(SECOND)], DisruptionKind.STOP)
+    policy = {Question.API: Response.REFUSED}
+    assert not assess(lab.cluster, client, disruption, policy).refusals
+    OBSTACLES[Question.API][0](lab)
+    assert assess(lab.cluster, client, disruption, policy).refusals

@@ -2,11 +2,13 @@
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.lab.components.restore.faults import inject_frozen_drill
+from rke2_acceptance.operations.restore import freeze_status
 from rke2_acceptance.operations.restore.actions import Action
 from rke2_acceptance.operations.restore.attempt import Attempt
 from rke2_acceptance.operations.restore.freeze import DrillState, choose_way_out
@@ -173,3 +175,17 @@ def test_nothing_is_left_out_of_a_complete_cluster(lab):
     assert not attempt.agents_without_node
     (agent,) = lab.cluster.workers
     assert lab.step("status").observation.nodes[agent.name].has_kubelet_certificate
+
+
+@pytest.mark.parametrize(
+    ("markers", "serves_snapshot"),
+    [(["before", None], True), (["before", "after"], False), ([None, None], False)],
+    ids=["the snapshot", "the old database", "an empty database"],
+)
+def test_only_the_marker_from_before_the_snapshot_may_be_served(markers, serves_snapshot):
+    observation = observe(*build_servers(1))
+    ctx = Mock(cluster=CLUSTER, observation=observation)
+    ctx.query.return_value.reset_output.return_value = ""
+    ctx.query.return_value.marker.side_effect = markers
+    drill = freeze_status._measure(ctx, DrillState(CLUSTER, observation, "one"))
+    assert drill.serves_snapshot == serves_snapshot

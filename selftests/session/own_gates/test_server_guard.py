@@ -5,8 +5,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.query import query
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.components.control_plane.servers import Servers
+from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.drills.disruptive_commands import CommandEffect
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.node_return import ETCD, NODE_OBJECT, RKE2, NodeState
@@ -206,6 +209,24 @@ def test_a_deleted_agent_is_awaited_only_if_the_drill_starts_it(servers):
     servers.send(AGENT, "START")
     with pytest.raises(CheckFailedError, match="its Node existed before the drill"):
         servers.guard.wait_for_servers(Mock())
+
+
+def test_the_quorum_is_guarded_again_on_the_next_host(servers):
+    servers.guard.measure_before_test()
+    servers.send(FIRST, "RESTART")
+    servers.down = {THIRD}
+    servers.guard.measure_before_test()
+    with pytest.raises(DrillRefusedError, match="etcd is already down on rke-cp03"):
+        servers.send(SECOND, "RESTART")
+
+
+def test_a_learner_has_no_vote(monkeypatch):
+    def list_members(_observer, _node):
+        yield None
+        return [Mock(node="voter", is_learner=False), Mock(node="learner", is_learner=True)]
+
+    monkeypatch.setattr(EtcdMembers, "seen_by_peers", query(list_members))
+    assert list(Servers(runbook_cluster(), Mock()).votes()) == ["voter"]
 
 
 HARD_STOP = """

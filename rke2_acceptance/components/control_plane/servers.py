@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query, run_queries
-from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.cluster.queries.results import Unknown, require_known
 from rke2_acceptance.components.control_plane.health import check_own_api_ready
 from rke2_acceptance.components.control_plane.kubelet_status import KubeletStatus
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
@@ -78,9 +78,10 @@ class Servers(Observer):
     def _check_member(self, node: Node) -> Query[Findings]:
         """Return a finding unless the server's etcd member has a leader."""
         port = self.observer_for(EtcdMetrics)
-        if (yield port.alarms.subquery(node)) is None:
+        alarms, metrics = yield port.alarms.subquery(node), or_unknown(port.metrics.subquery(node))
+        if alarms is None:
             problem = "is not running"
-        elif (yield port.metrics.subquery(node)).count("etcd_server_has_leader"):
+        elif require_known(metrics).count("etcd_server_has_leader"):
             return ()
         else:
             problem = "has no leader"

@@ -43,6 +43,7 @@ BELOW = {
     "operations.discovery": ["operations.health"],
     "operations.network": ["operations.health"],
     "operations.backup": [COMPONENTS[-1], "records.applylog"],
+    "operations.requirements": [COMPONENTS[-1], "procedures.runbook"],
     "operations.disruption": [COMPONENTS[-1]],
     "operations.roll_checks": ["operations.backup", "operations.disruption", "operations.network"],
     "operations.preflight": ["operations.roll_checks"],
@@ -50,7 +51,7 @@ BELOW = {
     "operations.restore": ["operations.roll_checks", "operations.restore.action_file"],
     "session": [
         *("operations.restore", "operations.preflight", "operations.discovery"),
-        *("records.monitoring", "compat"),
+        *("operations.requirements", "records.monitoring", "compat"),
     ],
     "lab": ["records.applylog", "operations.restore.action_file"],
     "api": ["session"],

@@ -182,9 +182,7 @@ class ArgoCdCli(Observer):
         output = yield from self._run(arguments)
         if output.rc != 0 and _LOGGED_OUT.search(output.stderr_text):
             raise InconclusiveError(self._describe_logged_out(output))
-        if output.rc != 0 and (
-            _SERVER_DOWN.search(output.stderr_text) or _TLS_REFUSED.search(output.stderr_text)
-        ):
+        if output.rc != 0:
             raise InconclusiveError(self._describe_server_failure(output))
         return require_success(output)
 

@@ -104,8 +104,7 @@ class ToolVersion:
 def _query_bastion_tool_versions(cluster: Cluster) -> tuple[Query[ToolVersion], ...]:
     """Return a version query for each tool that phases E to G need (runbook 0 item 9)."""
     tool_path = partial(commands.get_tool_path, cluster)
-    default_playbook = "~/wetopi-infrastructure/.venv/bin/ansible-playbook"
-    playbook = cluster.operations.get("ansible_playbook", default_playbook)
+    playbook = get_bastion_playbook_path(cluster)
     version_commands = {
         "ansible-core": f"{playbook} --version",
         "helm": f"{tool_path('helm')} version --short",
@@ -333,6 +332,12 @@ class HostsJsonCopy:
     provenance: dict[str, str]
     sha256: str | Unknown
     workstation_sha256: str | Unknown | None  # None if the workstation has no copy
+
+
+def get_bastion_playbook_path(cluster: Cluster) -> str:
+    """Return the path of `ansible-playbook` on the bastion, without expanding `~`."""
+    default = "~/wetopi-infrastructure/.venv/bin/ansible-playbook"
+    return cluster.operations.get("ansible_playbook", default)
 
 
 def get_bastion_hosts_json_path(cluster: Cluster) -> str:

@@ -12,7 +12,8 @@ from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand,
 from rke2_acceptance.cluster.queries.results import build_sudo_password_hint
 from rke2_acceptance.cluster.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.cluster.transport.ssh.channel import LOGIN_NOISE_WARNING
-from rke2_acceptance.session.commands.requirements import list_missing_requirements
+from rke2_acceptance.drills.notes import LabeledNote
+from rke2_acceptance.operations.requirements import Requirements
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.shared_client import get_shared_client
@@ -127,10 +128,12 @@ def run_ping_command(config: pytest.Config) -> bool:
             live.clear()
             reached &= host.ok
             reporter.write_line(sanitize_output(host.line), green=host.ok, red=not host.ok)
-        # These only warn, because a tool may be installed at any time before its phase.
-        for warning in list_missing_requirements(cluster, client) if reached else ():
+        for note in Requirements(cluster, client).warnings.refresh() if reached else ():
+            line = f"warning: {note}"
+            if isinstance(note, LabeledNote):
+                line = f"  {note.label:<8}  {note.text}"
             live.clear()
-            reporter.write_line(sanitize_output(f"warning: {warning}"), yellow=True)
+            reporter.write_line(sanitize_output(line), yellow=True)
     finally:
         live.clear()
     return reached

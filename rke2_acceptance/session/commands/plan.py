@@ -19,6 +19,7 @@ from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.drills.sandbox.dry_run import DryRunSandbox
 from rke2_acceptance.operations.health.registry import list_run_checks
+from rke2_acceptance.operations.requirements import Requirements
 from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.procedures.model.run_kinds import (
     RUN_KINDS,
@@ -86,6 +87,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     left_out_checks: Mapping[str, str] = config.stash.get(LEFT_OUT_CHECKS, {})
     for text in format_left_out(list_left_out(left_out_checks, ())):
         yield f"left out: {text}"
+    opening = [_plan_requirements(cluster, items)] if config.option.adopt else []
     attested = _list_attested_items(config, items)
     if attested or config.option.adopt:
         items = [item for item in items if item not in attested]
@@ -103,7 +105,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
             planned += own_items
     only_kind = find_run_kind(map(get_gate_key, items))
     needs_cluster = only_kind is None or only_kind.needs_cluster
-    sections = [*build_plan_sections(cluster, items), *batch] if needs_cluster else batch
+    sections = [*opening, *build_plan_sections(cluster, items), *batch] if needs_cluster else batch
     for section in sections:
         yield ""
         yield from format_section(cluster, section)
@@ -116,6 +118,15 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     yield from _format_authorization_summary(cluster, sections, items)
     yield ""
     yield format_total(sections)
+
+
+def _plan_requirements(cluster: Cluster, items: Sequence[pytest.Item]) -> PlanSection:
+    """Return the section in which an adoption looks for what its gates need."""
+    client = PlanningClient(cluster)
+    phases = {gate.phase for item in items if (gate := get_gate(item))}
+    Requirements(cluster, client).warnings.refresh(phases)
+    title = "before the first gate: check the tools, files and logins"
+    return PlanSection(None, title, entries=client.pop_entries())
 
 
 def _format_authorization_summary(

@@ -102,6 +102,19 @@ def _has_root_application(run: Run) -> bool:
         return False
 
 
+def warn_about_requirements(run: Run) -> None:
+    """Add notes on what the adopted phases lack, so that nobody finds out after a long gate."""
+    from rke2_acceptance.operations.requirements import Requirements
+
+    if run.identity is None:
+        # No server answers, and the first gate is about to say why.
+        return
+    phases = {gate.phase for gate, _, _ in run.selected}
+    run.notes += Requirements(run.cluster, run.client).warnings.refresh(phases)
+    # These results are not evidence for the gate that happens to come first.
+    run.client.pop_evidence()
+
+
 def describe_remaining_drills(run: Run) -> list[str]:
     """Return a note for each drill of the adopted phases that the adoption leaves due."""
     phases = {gate.phase for gate, _, _ in run.selected}

@@ -204,6 +204,8 @@ def test_a_pod_that_tolerates_the_servers_taint_only_warns(key, labels, verdict)
     pod = pod_object("controller", CP, "system-upgrade", labels=labels, spec=spec)
     outcome = expect(world_with_pods(pod), "C.8", verdict)
     assert ("remarks" in outcome.facts) is (verdict == "PASS")
+    # The fake cluster returns whole pods, but a real one returns only the requested fields.
+    assert "{.spec.tolerations}" in GET_PODS
 
 
 def test_a_terminating_pod_still_counts():

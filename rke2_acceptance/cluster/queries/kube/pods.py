@@ -63,6 +63,7 @@ _JSON_FIELDS = (
     "metadata.ownerReferences",
     "spec.nodeSelector",
     "spec.affinity.nodeAffinity",
+    "spec.tolerations",
 )
 
 

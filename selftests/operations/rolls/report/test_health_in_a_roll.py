@@ -200,6 +200,7 @@ def test_an_upgrade_explains_one_other_version_of_etcd(running, roll, is_excused
     members = [
         endpoint(name, version=version) for name, version in zip(NODES, running, strict=False)
     ]
-    observer = EtcdStatus(wetopi(), build_status_world(rke_cp01=Reply(statuses(members))))
+    cluster = replace(wetopi(), versions={"etcd": "3.6.14"})
+    observer = EtcdStatus(cluster, build_status_world(rke_cp01=Reply(statuses(members))))
     monkeypatch.setattr(rolls.OpenRoll, "find", lambda _: roll)
     assert bool(rolls.explain_etcd_versions(observer.via_all_servers(), observer)) is is_excused

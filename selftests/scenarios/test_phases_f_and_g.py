@@ -47,6 +47,7 @@ EXPECTED_WARNINGS = {
 EXPECTED_CAUSES = {
     "bound-and-not-mountable": "the node gets no answer from Ceph's monitors or OSDs",
     "claim-stays-pending": "the driver's call hangs",
+    "healthy": "login and capabilities are untested until F2.bound",
     "image-stays": "caps do not permit this operation",
     "osd-host-blocked": "1 of 3 OSD hosts cannot be reached",
 }
@@ -122,6 +123,13 @@ def test_storage(path, before):
     assert list(run.verdicts) == gates
     assert EXPECTED_CAUSES.get(path.stem, "") in " ".join(run.console.split()), run.console
     assert steps(reports, "make Namespace") <= steps(reports, "remove Namespace")
+
+
+def test_verbose_output_has_the_warnings_of_an_attested_gate(before):
+    reports = before(Phase.F, *ids(phase_f.F1_GATES))
+    attestation = f"--attest=F2.pre={CEPH_FSID}, pool {CEPH_POOL}"
+    run = replay(reports, None, "", "-vv", "--gate=F2.enc-i,F2.pre", attestation, "--operator=ops")
+    assert run.console.count("untested until F2.bound") == 1, run.console
 
 
 @parametrize_scenarios("gitops")

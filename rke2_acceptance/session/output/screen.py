@@ -272,6 +272,10 @@ class Screen:
                     f"  {record.verdict}  {record.key}  ", to_single_line(record.summary)
                 )
             )
+            # The summary of a PASS includes its warnings, but that of an attestation does not.
+            if record.verdict is Verdict.ATTESTED:
+                for warning in as_list(record.facts.get("remarks")):
+                    self._write(layout.wrap_text("    warning  ", to_single_line(str(warning))))
         elif (
             not self._verbose
             and record.verdict not in _NOT_RUN

@@ -143,7 +143,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     tested_monitors = [history[-1].get("monitors") if history else None for history in histories]
     monitor_findings = check_csi_monitors_match(config, cluster, tested_monitors)
     require_no_findings(monitor_findings)
-    require_no_findings(check_checkout_on_clean_main(require_known(newest.checkout), cluster))
+    require_no_findings(check_checkout_on_clean_main(newest.checkout, cluster))
     ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)
     warnings = (*list_config_warnings(config), *list_key_warnings(require_known(user)))
     require_only_warnings(record, (*ceph_findings, *newest.findings, *monitor_findings, *warnings))

@@ -387,14 +387,16 @@ def list_untracked_file_warnings(checkout: Checkout | NoCheckout | Unknown) -> F
     return (warning,)
 
 
-def check_checkout_on_clean_main(checkout: Checkout | NoCheckout, cluster: Cluster) -> Findings:
+def check_checkout_on_clean_main(
+    checkout: Checkout | NoCheckout | Unknown, cluster: Cluster
+) -> Findings:
     """Return findings unless the checkout is clean and on origin/main.
 
     This shows that the files that a gate reads there are reviewed. Gates 0.2 and E.0 check for the
     required commit.
     """
     del cluster  # Tests that were written for earlier releases pass it.
-    if isinstance(checkout, NoCheckout):
+    if not isinstance(checkout, Checkout):
         return check_checkout_clean_and_reviewed(checkout)
     return check_checkout_clean_and_reviewed(replace(checkout, contains_commit=True))
 

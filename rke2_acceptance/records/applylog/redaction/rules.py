@@ -238,13 +238,14 @@ _PARSE_ERROR_RULES = (
     ),
 )
 
+_CEPH_KEY_TYPE = r"(?:AQ[A-D]|AgA|AgB|AgC|AgD)"
 _CEPH_KEY = re.compile(
     # A key starts with its type (AQ for AES, Ag for aes256k), its creation time and its length.
-    r"A[Qg][A-D][A-Za-z0-9+/]{10}[BRhxCSiy]AA[A-Za-z0-9+/]++={0,2}"
+    rf"{_CEPH_KEY_TYPE}[A-Za-z0-9+/]{{10}}[BRhxCSiy]AA[A-Za-z0-9+/]++={{0,2}}"
     # Without that exact header, only a separate word counts, which must not be a fingerprint.
     r"|(?<![A-Za-z0-9+/])(?<!SHA256:)(?:AQ[A-Za-z0-9+/]{36}=="
-    r"|A[Qg][A-D][A-Za-z0-9+/]{14,60}+(?![A-Za-z0-9+/])={0,2}"
-    r"|A[Qg][A-D][A-Za-z0-9+/]{9,13}={0,2}(?=\s{0,8}(?:…|\.{3})?\s{0,8}\Z))"
+    rf"|{_CEPH_KEY_TYPE}[A-Za-z0-9+/]{{14,60}}+(?![A-Za-z0-9+/])={{0,2}}"
+    rf"|{_CEPH_KEY_TYPE}[A-Za-z0-9+/]{{9,13}}={{0,2}}(?=\s{{0,8}}(?:…|\.{{3}})?\s{{0,8}}\Z))"
 )
 
 _CEPH_KEY_RULES = (

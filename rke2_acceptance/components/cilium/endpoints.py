@@ -24,7 +24,7 @@ from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.custom_resources import CiliumEndpoint, CiliumNodeObject
 from rke2_acceptance.cluster.queries.kube.model import parse_list, parse_unique_list
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
-from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
     Unknown,
@@ -176,13 +176,15 @@ class CiliumEndpoints(Observer):
         """Return the running pods, the CiliumEndpoints and the CiliumNodes."""
         paths = PodObject.path, CiliumEndpoint.path
         requests = [objects.build_list_request(self.cluster, path) for path in paths]
-        (pods, endpoints), nodes = yield requests, self.observer_for(CiliumNodes).by_name.subquery()
+        nodes_query = or_unknown(self.observer_for(CiliumNodes).by_name.subquery())
+        (pods, endpoints), nodes_result = yield requests, nodes_query
         by_name = value_or_unknown(
             lambda: objects.parse_response(endpoints, parse_cilium_endpoints)
         )
         are_disabled = False
         if isinstance(by_name, Unknown) or not by_name:
             are_disabled = yield from self._query_endpoints_disabled()
+        nodes = require_known(nodes_result)
         running = objects.parse_response(pods, parse_running_pods)
         if are_disabled:
             return PodNetwork(running, {}, nodes, publishes_endpoints=False)

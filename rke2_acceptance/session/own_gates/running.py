@@ -31,16 +31,15 @@ from rke2_acceptance.session.own_gates import inspection
 from rke2_acceptance.session.own_gates.unmarked_drills import UnmarkedDrillGuard
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Generator
 
-    from rke2_acceptance.procedures.gates import Gate
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
 
 _UNWRITABLE_LOG_MESSAGE: Final = "the apply log cannot be written, so the drill was not started"
 _STARTED_DRILL: Final[pytest.StashKey[GateAttempt]] = pytest.StashKey()
-ADMIT_AS_DRILL: Final[pytest.StashKey[Callable[[Gate], None]]] = pytest.StashKey()
-"""Applies a drill's admission to a test that was admitted without the marker."""
+ADMIT_AS_DRILL: Final[pytest.StashKey[partial[None]]] = pytest.StashKey()
+"""Applies a drill's admission to a running test without the marker. It takes the gate."""
 _UNMARKED_GUARD: Final[pytest.StashKey[UnmarkedDrillGuard]] = pytest.StashKey()
 _MAX_WARNING_LENGTH: Final = 600
 

@@ -14,7 +14,7 @@ from machines.expectations import (
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.components.ceph.network.address_conflicts import get_attested_address
-from rke2_acceptance.components.ceph.network.ceph_routing import parse_routing_variables
+from selftests.components.ceph.routing_files import parse_routing_variables
 
 REAL = load_inventory(PROJECT_ROOT / "inventories" / "wetopi.yaml")
 

@@ -15,14 +15,15 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
 from rke2_acceptance.cluster.queries.host.files import quote_path
 from rke2_acceptance.cluster.queries.host.git import parse_commit_id
-from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown
 from rke2_acceptance.cluster.queries.requests import WORKSTATION
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
+    parse_stdout,
     require_executed,
     require_known,
     require_success,
+    value_or_unknown,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.preconditions.checkouts import (
@@ -109,7 +110,7 @@ def read_committed_file(
     observer: Observer, location: CheckoutLocation, path: str, revision: str = "HEAD"
 ) -> Query[str | None]:
     """Return the text of a file at a revision, or None if the revision does not contain it."""
-    request = location.build_git_command(observer, f"show {shlex.quote(f'{revision}:{path}')}")
+    request = location.build_git_command(observer, f"show {revision}:{shlex.quote(path)}")
     # Someone may have committed a secret, so the file is never saved as evidence.
     output = require_executed((yield replace(request, secret=True, is_batched=True)))
     if output.rc != 0 and _PATH_NOT_IN_COMMIT.search(output.stderr_text):
@@ -124,11 +125,15 @@ def _read_checkout(
 ) -> Query[CheckoutSettings[T] | NoCheckout]:
     """Return the main and the settings of one checkout, or `NoCheckout` if it does not exist."""
     result = yield location.build_git_command(observer, f"merge-base HEAD {REVIEWED_REF}")
-    commit: str | Unknown = observer.or_placeholder(
-        lambda: parse_or_unknown(require_executed(result), parse_commit_id), "MAIN"
+    commit = value_or_unknown(
+        lambda: observer.or_placeholder(
+            lambda: parse_stdout(require_success(result), parse_commit_id), "<main>"
+        )
     )
     has_main = not isinstance(commit, Unknown)
     if not has_main:
+        # A host that does not answer is not asked again.
+        require_executed(result)
         checkout = yield from query_checkout(observer, location)
         if isinstance(checkout, NoCheckout):
             return checkout
@@ -142,18 +147,19 @@ def _choose_checkout(
     observer: Observer, default: CheckoutSettings[T], other: CheckoutSettings[T]
 ) -> Query[NewestCheckout[T]]:
     """Return the checkout whose main contains the other's, with a finding if the two differ."""
-    if default.location.commit == other.location.commit:
+    if observer.or_placeholder(
+        lambda: default.location.commit == other.location.commit, placeholder=False
+    ):
         return NewestCheckout(default, other)
     for ahead, behind in ((default, other), (other, default)):
-        arguments = f"merge-base --is-ancestor {behind.location.commit} {ahead.location.commit}"
-        result = yield ahead.location.build_git_command(observer, arguments)
+        is_ahead = yield from _contains_commit(observer, ahead.location, behind.location.commit)
         # Without origin/main, nothing shows that the other checkout's newer commits are reviewed.
-        if require_executed(result).rc == 0 and (ahead is default or ahead.has_main):
+        if is_ahead and (ahead is default or ahead.has_main):
             message = (
                 f"the checkout on {ahead.location.host} was read, because the one on "
-                f"{behind.location.host} is behind; update it before you run a playbook from it"
+                f"{behind.location.host} is behind; pull main before you run a playbook there"
             )
-            warning = Finding(message, hint=_build_pull_hint(behind.location), level=Level.WARN)
+            warning = Finding(message, level=Level.WARN)
             return NewestCheckout(ahead, behind, (warning,))
     disagree = other.settings is not None and other.settings != default.settings
     consequence = (
@@ -166,6 +172,13 @@ def _choose_checkout(
         level=Level.UNKNOWN if disagree else Level.WARN,
     )
     return NewestCheckout(default, other, (finding,))
+
+
+def _contains_commit(observer: Observer, location: CheckoutLocation, commit: str) -> Query[bool]:
+    """Return whether Git confirms that the checkout's main descends from the commit."""
+    arguments = f"merge-base --is-ancestor {commit} {location.commit}"
+    result = yield location.build_git_command(observer, arguments)
+    return observer.or_placeholder(lambda: require_executed(result).rc == 0, placeholder=False)
 
 
 def _build_pull_hint(*locations: CheckoutLocation) -> Fix:

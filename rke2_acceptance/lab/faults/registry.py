@@ -30,7 +30,8 @@ _FAULT_PATTERNS = {
     ),
     Part.CILIUM_CLI: "connectivity-*",
     Part.HUBBLE: "hubble-* flows-* port-forward-refused",
-    Part.CEPH: "ceph-* csi-* rbd-* volumes-* volume-stays nat-everywhere strangers-filtered tofu-*",
+    Part.CEPH: "checkout-behind gateway-second-address "
+    "ceph-* csi-* rbd-* volumes-* volume-stays nat-everywhere strangers-filtered tofu-*",
     Part.ETCD: "etcd-* snapshot-* cluster-reset peer-rejoins learner-stays roll-snapshot",
     Part.ARGOCD: "gitops-*",
     Part.PROXMOX: "vm-* proxmox-*",

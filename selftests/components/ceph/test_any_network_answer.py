@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from rke2_acceptance.cluster.queries.host.iproute import parse_next_hops
 from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
-from rke2_acceptance.components.ceph.network.ceph_routing import parse_routing_variables
 from rke2_acceptance.components.ceph.network.ping import (
     parse_drop_counter,
     parse_rp_filter_settings,
@@ -22,6 +21,7 @@ from rke2_acceptance.components.ceph.network.routes import (
     parse_interfaces,
     parse_single_route,
 )
+from selftests.components.ceph.routing_files import parse_routing_variables
 from selftests.components.ceph.test_network_verdicts import (
     CEPH_ADDRESS,
     CLUSTER,

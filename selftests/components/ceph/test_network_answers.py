@@ -14,7 +14,6 @@ from rke2_acceptance.cluster.queries.results import ParseError
 from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
 from rke2_acceptance.components.ceph.network.ceph_routing import (
     RoutingVariables,
-    parse_routing_variables,
 )
 from rke2_acceptance.components.ceph.network.hops import parse_tracepath, parse_traceroute
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
@@ -29,6 +28,7 @@ from rke2_acceptance.components.ceph.network.routes import (
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
 from rke2_acceptance.components.ceph.tofu_plan import parse_tofu_plan
 from rke2_acceptance.lab.components.ceph import tofu
+from selftests.components.ceph.routing_files import parse_routing_variables
 from selftests.lab.world import world_at
 
 PARSERS = [

@@ -29,7 +29,6 @@ from rke2_acceptance.components.ceph.network.gateway_variables import (
     ENABLED_VARIABLE,
     GROUP_VARS_PATH,
     build_variables_error,
-    parse_variables_file,
     query_gateway_variables,
 )
 from rke2_acceptance.components.ceph.newest_checkout import query_newest_checkout
@@ -92,7 +91,7 @@ class CephRouting(Observer):
         settings = self.or_placeholder(
             lambda: require_known(checkouts.newest.settings) or _DEFAULTS, _DEFAULTS
         )
-        require_no_findings(checkouts.findings)
+        require_no_findings(self.or_placeholder(lambda: checkouts.findings, ()))
         changes = (
             f"-G'^[^#]*{ENABLED_VARIABLE}' {location.commit} -- {shlex.quote(settings.flag_path)}"
         )
@@ -117,7 +116,9 @@ class CephRouting(Observer):
         if not definitions:
             return None
         try:
-            variables = _convert_variables({name: item.value for name, item in definitions.items()})
+            variables = convert_routing_variables(
+                {name: item.value for name, item in definitions.items()}
+            )
         except ParseError as error:
             paths = [item.path for item in definitions.values()]
             raise build_variables_error(location, str(error), paths) from None
@@ -134,12 +135,7 @@ def _parse_commit_time(result: Result) -> int | None:
     return int(text) if re.fullmatch(rb"\d{1,11}", text) else None
 
 
-def parse_routing_variables(text: str) -> RoutingVariables:
-    """Parse the routing variables in a single file of Ansible variables."""
-    return _convert_variables(parse_variables_file(text))
-
-
-def _convert_variables(variables: Mapping[str, object]) -> RoutingVariables:
+def convert_routing_variables(variables: Mapping[str, object]) -> RoutingVariables:
     """Return the flag and the address, or raise `ParseError` unless both are literals."""
     flag = str(variables.get(ENABLED_VARIABLE, "false")).strip().lower()
     if flag not in _YAML_TRUE | _YAML_FALSE:

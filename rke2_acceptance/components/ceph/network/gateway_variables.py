@@ -21,7 +21,7 @@ from rke2_acceptance.components.ceph.inventory_keys import require_gateway
 from rke2_acceptance.components.ceph.newest_checkout import read_committed_file
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.yaml_file import YamlMapping, parse_yaml_file
-from rke2_acceptance.components.preconditions.ansible_hosts import parse_ansible_hosts
+from rke2_acceptance.components.preconditions.ansible_hosts import AnsibleHost, parse_ansible_hosts
 from rke2_acceptance.components.preconditions.bastion import get_bastion_hosts_json_path
 
 if TYPE_CHECKING:
@@ -69,7 +69,9 @@ def query_gateway_variables(
     ).splitlines()
     gateway = require_gateway(observer.cluster).name
     groups: Sequence[str] = ()
-    if any(_belongs_to_a_named_group(path) for path in matching):
+    if observer.or_placeholder(
+        lambda: any(map(_belongs_to_a_named_group, matching)), placeholder=True
+    ):
         groups = yield from _query_groups(observer, location, gateway)
 
     def read(stem: str) -> Query[dict[str, Definition]]:
@@ -107,7 +109,9 @@ def _query_groups(observer: Observer, location: CheckoutLocation, host: str) -> 
         path = str(observer.cluster.controller.get("hosts_json", default_path))
     request = observer.command_on(location.host, f"cat {quote_path(path)}")
     result = yield replace(request, secret=True, is_batched=True)
-    hosts = parse_stdout(require_success(result), parse_ansible_hosts, quote=False)
+    hosts: tuple[AnsibleHost, ...] = observer.or_placeholder(
+        lambda: parse_stdout(require_success(result), parse_ansible_hosts, quote=False), ()
+    )
     return [group for item in hosts if item.name == host for group in item.groups] or ["ungrouped"]
 
 
@@ -142,7 +146,7 @@ def _read_definitions(
     texts = yield {
         path: read_committed_file(observer, location, path, location.commit) for path in paths
     }
-    definitions = {}
+    definitions: dict[str, Definition] = {}
     for path, text in texts.items():
         try:
             variables = parse_variables_file(text or "")

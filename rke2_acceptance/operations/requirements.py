@@ -19,7 +19,7 @@ from rke2_acceptance.cluster.queries.commands import (
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.host.files import quote_path
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.cluster.queries.requests import WORKSTATION, CommandResult
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, CommandResult, Result
 from rke2_acceptance.cluster.queries.results import Unknown, require_executed, stderr_reason
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_abbreviated
@@ -118,14 +118,15 @@ class Requirements(Observer):
             for gates, key, value in _list_settings(cluster)
             if is_selected(gates) and not value
         ]
-        results = yield {
+        results: dict[_Requirement, Result] = yield {
             item: self.command_on(item.host, item.command)
             for item in (*_list_files(cluster), *_list_tools(cluster))
             if is_selected(item.gates)
         }
+        results = self.or_placeholder(results.copy, {})
         missing = []
         unreached = set()
-        for item, result in self.or_placeholder(lambda: list(results.items()), []):
+        for item, result in results.items():
             if not isinstance(result, CommandResult):
                 unreached.add(item.host)
             elif result.rc != 0:

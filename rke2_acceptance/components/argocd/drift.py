@@ -256,10 +256,12 @@ class DriftDrill:
         """Return a ConfigMap of the root Application, or else one of a child Application."""
         search = TargetSearch(self._argocd, root)
         placeholder = DriftTarget(root, _PLACEHOLDER_TARGET, ConfigMap.placeholder())
-        target: DriftTarget | None = self._context.or_placeholder(search.find_in_root, placeholder)
+        target = self._context.or_placeholder(
+            lambda: search.find_in_root() or search.require_in_children(), placeholder
+        )
         if isinstance(self._context, DryRunContext):
             self._plan_child_requests(self._context)
-        return target or search.require_in_children()
+        return target
 
     def _plan_child_requests(self, context: DryRunContext) -> None:
         """Plan the requests for child Applications, because a plan cannot know if any exist."""

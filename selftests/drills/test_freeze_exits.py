@@ -46,6 +46,7 @@ class Operator:
         """Run the printed commands on their servers, wait for those, and return their names."""
         commands = dict(re.findall(r"on (\S+):\s+(sudo /bin/sh \S+seal.sh .*)", self.screen))
         for host, command in commands.items():
+            assert command.endswith(f" {host}")
             assert self.lab.type(host, command) == 0
         assert not self.lab.eventually(lambda: commands.keys() & self.lab.stopped())
         return list(commands)

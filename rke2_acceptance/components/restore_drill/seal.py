@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+import shlex
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -47,11 +48,21 @@ def build_seal_command(subcommand: str, run: str, *arguments: object) -> str:
     return " ".join(["/bin/sh", SEAL_SCRIPT, subcommand, run, *map(str, arguments)])
 
 
+def format_printed_command(subcommand: str, run: str, node: Node) -> str:
+    """Return a command for an operator to paste, which every other node refuses.
+
+    A script that release 0.8.0 or older has installed ignores the node's name.
+    """
+    sudo = "sudo " if node.login.sudo else ""
+    return sudo + build_seal_command(subcommand, run, shlex.quote(node.name))
+
+
 def format_manual_unseal_hint(cluster: Cluster, run: str) -> str:
     """Return the instructions for starting all servers by hand if the reset never began."""
+    first = cluster.first_control_plane
     return Fix(
-        f"on {cluster.first_control_plane.name}: `sudo {build_seal_command('free', run)}`\n"
-        "only if that exits 0: run the same on the other servers"
+        f"on {first.name}: `{format_printed_command('free', run, first)}`\n"
+        "only if that exits 0: run the same on the other servers, each with its own name at the end"
     )
 
 
@@ -77,7 +88,7 @@ class ServerSeal:
                 where=node.name,
                 hint=Fix(
                     f"if the cluster is healthy, on {node.name}: "
-                    f"sudo {build_seal_command('end', mark.partition('-')[2])}"
+                    f"{format_printed_command('end', mark.partition('-')[2], node)}"
                 ),
             )
             for mark in self.list_state_files(node)
@@ -105,7 +116,9 @@ class ServerSeal:
         It is never removed, so that it can refuse late commands.
         """
         context = self.context
-        script = read_reset_functions().encode() + Path(__file__).with_suffix(".sh").read_bytes()
+        # The script is told its node's name, because the hostname may differ or not be unique.
+        header = f"NODE={shlex.quote(node.name)}\n{read_reset_functions()}"
+        script = header.encode() + Path(__file__).with_suffix(".sh").read_bytes()
         # The checksum is needed because a dropped connection looks like the end of the input.
         upload = (
             f"umask 077; mkdir -p {SEAL_DIR} && cat > {SEAL_SCRIPT}.new && sha256sum "

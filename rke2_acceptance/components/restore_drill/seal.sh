@@ -2,6 +2,7 @@
 #
 # A mark is a file, and a step is a rename under this node's lock. The first control plane decides:
 # its reset begins only while the run is open there, and any start of its server closes the run.
+# The printed commands `free`, `lift` and `end` name their node last. The suite sets NODE above.
 # Exit status: 75 refused, 76 a reset began, 77 the lock is held.
 export LC_ALL=C
 HERE=/var/lib/rancher/rke2-acceptance/seal
@@ -25,6 +26,10 @@ shift 2
 ASIDE=$DATA/db.sealed-$RUN
 
 refuse() { echo "$1" >&2; exit 75; }
+require_node() {
+    [ -z "$1" ] || [ "$1" = "$NODE" ] ||
+        refuse "this command is for $1, but this node is $NODE: nothing was changed"
+}
 still_open() { [ -e "$OPEN/open-$RUN" ] || refuse "run $RUN is over on this node"; }
 # A rename needs no room on the disk.
 mark() { mv -T "$HERE/$1-$RUN" "$HERE/$2-$RUN" && sync $HERE; }
@@ -76,6 +81,7 @@ step_commit() {
 }
 # With `sent`: a reset was sent here, and only the unused mark shows that it never began.
 step_free() {
+    [ "$1" = sent ] || require_node "$1"
     if began || { [ "$1" = sent ] && [ ! -e "$HERE/spare-$RUN" ]; }; then
         echo "the reset of run $RUN began: nothing is started" >&2
         exit 76
@@ -83,8 +89,11 @@ step_free() {
     as_before
 }
 step_lift() {
+    require_node "$1"
     if [ -e "$HERE/reset-$RUN" ]; then
         mark reset restored && start
+    elif [ "$1" ] && [ ! -e "$HERE/sealed-$RUN" ]; then
+        echo "$NODE has no seal of run $RUN left to lift: nothing was changed"
     else
         mv -T "$ASIDE" "$DATA/db.before-$RUN" && sync $DATA && mark sealed spare && start
     fi
@@ -102,6 +111,7 @@ step_late() {
     as_before && sleep 1 && systemctl show -p ActiveState $UNIT | grep -q =activ
 }
 step_end() {
+    require_node "$1"
     [ ! -e "$HERE/sealed-$RUN" ] && [ ! -e "$HERE/reset-$RUN" ] || refuse "this node is still sealed"
     rm -f "$OPEN/open-$RUN"
     systemctl stop "rke2-undo-$RUN-F6-3.*"

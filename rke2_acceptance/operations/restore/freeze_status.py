@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.restore_drill.reset import get_reset_stderr_path
-from rke2_acceptance.components.restore_drill.seal import RESTORE_GATE, build_seal_command
+from rke2_acceptance.components.restore_drill.seal import RESTORE_GATE, format_printed_command
 from rke2_acceptance.components.restore_drill.snapshot import Markers
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
@@ -137,8 +137,8 @@ def _show_action(ctx: RestoreContext, drill: DrillState, action: Action) -> None
     # If only the guard is left, the step `end` of any run removes it.
     run = drill.run or ctx.run.run_id
     for command in action.commands:
-        sudo = "sudo " if ctx.cluster.node(command.node).login.sudo else ""
-        ctx.show("run", [f"on {command.node}:", f"{sudo}{build_seal_command(command.step, run)}"])
+        line = format_printed_command(command.step, run, ctx.cluster.node(command.node))
+        ctx.show("run", [f"on {command.node}:", line])
     ctx.show("next", [ctx.run.format_command("status")])
 
 

@@ -35,9 +35,9 @@ _WIDE_LABELS: Final = frozenset(
 # A line for known_hosts, or the command that appends one.
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")
 # A command that a restore prints.
-_SSH_COMMAND = re.compile(
-    r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*|(ba)?sh .*\.sh'?|(sudo )?/bin/sh \S+\.sh \S+ \S+"
-)
+_SSH_COMMAND = re.compile(r"(ssh|bash|unzip|\(umask) .*ssh_config'? .*|(ba)?sh .*\.sh'?")
+# A step of the restore drill. Without its last word, the node's name, it would act on any node.
+_SEAL_COMMAND = re.compile(r"`?(?:sudo )?/bin/sh \S+\.sh(?: \S+){2,3}")
 _SCENARIO_ENTRY = re.compile(r"- \{.*\}")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")
 _WORD = re.compile(r"(?:`[^`]{1,2000}`|\S)+")
@@ -54,7 +54,9 @@ def wrap_text(
     if len(margin + text) <= max_width or is_suite_command(text) or _HOST_KEY.fullmatch(text):
         return [margin + text]
     words = _WORD.findall(text) if keep_commands else re.split(r" (?! )", text)
-    if keep_commands and "`" not in text and re.search(r" --?\w|ctl ", text):
+    if _SEAL_COMMAND.search(text):
+        words = re.findall(rf"{_SEAL_COMMAND.pattern}|{_WORD.pattern}", text)
+    elif keep_commands and "`" not in text and re.search(r" --?\w|ctl ", text):
         steps = re.split(r"(?<=;) |(?<=[:?]) (?=kubectl |sudo |rbd )|(?<=, then) ", text)
         words = [part for step in steps for part in re.split(r"^(on [^:]+:) ", step) if part]
     elif " | " in text and not margin:

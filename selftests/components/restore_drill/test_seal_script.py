@@ -16,6 +16,7 @@ import pytest
 from rke2_acceptance.components.restore_drill import seal
 from rke2_acceptance.components.restore_drill.reset import read_reset_functions
 from rke2_acceptance.components.restore_drill.seal import ServerSeal
+from rke2_acceptance.records.report.layout import wrap_text
 from selftests.components.restore_drill.fake_servers import CP01
 
 SCRIPT = Path(seal.__file__).with_suffix(".sh")
@@ -175,6 +176,34 @@ def server(tmp_path, tools):
 )
 def test_a_step_that_is_in_turn_is_done(server, command, before, after, calls):
     assert server.run(command, before) == (0, after, calls)
+
+
+@pytest.mark.parametrize(
+    ("verb", "before", "after", "calls"),
+    [
+        ("lift", {SEALED, ASIDE}, {SPARE, BEFORE}, ["start"]),
+        ("lift", {RESET, DB}, {RESTORED, DB}, ["start"]),
+        ("free", SEALED_PEER, FREED, ["stop", "start"]),
+        ("end", {*OPENED, GUARD}, {DB}, ["stop-timer", "daemon-reload"]),
+    ],
+)
+def test_a_printed_command_acts_only_on_the_node_that_it_names(server, verb, before, after, calls):
+    assert server.run(f"{verb} cp1", before, NODE="cp10") == (75, before, [])
+    assert server.run(f"{verb} cp1", before, NODE="cp1") == (0, after, calls)
+
+
+@pytest.mark.parametrize("files", [{RESTORED, DB}, {SPARE, BEFORE, DB}, {DB}])
+def test_a_printed_lift_changes_nothing_the_second_time(server, files):
+    assert server.run("lift cp1", files, NODE="cp1") == (0, files, [])
+
+
+@pytest.mark.parametrize("keep_commands", [True, False])
+@pytest.mark.parametrize("template", ["{}", "on cp1: `{}`", "if it is healthy, on cp1: {}"])
+def test_the_console_keeps_a_printed_command_on_one_line(servers, template, keep_commands):
+    node = servers.context.cluster.node(CP01)
+    command = seal.format_printed_command("lift", "20261130T110947Z-c61528", node)
+    lines = wrap_text(" " * 10, template.format(command), keep_commands=keep_commands)
+    assert any(command in line for line in lines)
 
 
 def test_a_failed_unit_is_down(server):
@@ -404,6 +433,7 @@ def test_the_guard_closes_the_run_at_any_start_and_refuses_a_sealed_server(serve
 def test_only_a_complete_upload_replaces_the_script(server, servers, is_complete):
     ServerSeal(servers.context).install_script(servers.context.cluster.node(CP01))
     request = servers.commands[f"install {CP01}"]
+    assert request.stdin.startswith(f"NODE={CP01}\n".encode())
     command = server.relocate(request.command.removeprefix("sudo -n "))
     stdin = request.stdin if is_complete else request.stdin[:-10]
     assert (server.run_shell("-c", command, stdin=stdin) == 0) is is_complete

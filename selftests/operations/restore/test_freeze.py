@@ -1,5 +1,6 @@
 """After a FREEZE, `restore status` offers a start only if all of its conditions are measured."""
 
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -127,7 +128,8 @@ def test_a_start_needs_the_logged_choice_of_the_lead(lab):
     lab.call(inject_frozen_drill, lab.world)
     assert "seal.sh" not in lab.step("status").text
     assert "seal.sh lift" in lab.step("status", authorized_by="Lead").text
-    assert "seal.sh lift" in lab.step("status").text
+    first = lab.cluster.first_control_plane.name
+    assert re.search(rf"seal\.sh lift \S+ {first}\b", lab.step("status").text)
 
 
 def take_lock(lab):

@@ -231,7 +231,6 @@ def test_a_custom_drill_cannot_take_down_the_only_server(argv, mode):
 @pytest.mark.parametrize(
     ("drill_class", "cluster", "step", "host"),
     [
-        (ControlPlaneOutage, make_cluster(*[SERVER] * 5), "stop rke2-server", "n2"),
         (
             ControlPlaneOutage,
             make_cluster(SERVER, SERVER, SERVER, settings="", entry_node="n2"),
@@ -244,12 +243,6 @@ def test_a_custom_drill_cannot_take_down_the_only_server(argv, mode):
             "stop rke2-server",
             "n5",
         ),
-        (
-            ControlPlaneOutage,
-            make_cluster(*[ETCD_ONLY] * 3, API_ONLY, entry_node="n1"),
-            "stop rke2-server",
-            "n2",
-        ),
         (WorkerReboot, make_cluster(SERVER, AGENT, AGENT, entry_node="n3"), "reboot", "n2"),
         (WorkerDrain, make_cluster(ETCD_ONLY, API_ONLY, AGENT), "uncordon n3", "n2"),
     ],
@@ -258,6 +251,20 @@ def test_a_drill_acts_on_a_safe_node(drill_class, cluster, step, host):
     context = make_context(cluster)
     plan(drill_class, context)
     assert list_changes(context)[step] == host
+
+
+@pytest.mark.parametrize(
+    ("cluster", "candidates"),
+    [
+        (make_cluster(*[SERVER] * 5), "n2, n3, n4, n5"),
+        (make_cluster(*[ETCD_ONLY] * 3, API_ONLY, entry_node="n1"), "n2, n3"),
+    ],
+)
+def test_a_plan_lists_the_safe_servers_if_the_target_depends_on_the_leader(cluster, candidates):
+    context = make_context(cluster)
+    plan(ControlPlaneOutage, context)
+    notes = [entry for entry in context.planner.entries if isinstance(entry, PlanNote)]
+    assert any(f"one of {candidates};" in note.text for note in notes)
 
 
 def test_the_health_conditions_leave_out_missing_parts_and_say_so():

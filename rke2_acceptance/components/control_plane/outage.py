@@ -3,19 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.cluster import StopMethod
-from rke2_acceptance.cluster.inventory.drill_targets import (
-    find_outage_target_refusal,
-    find_reason_not_to_move_vip,
-    find_reason_not_to_stop,
-    find_server_stop_refusal,
-    list_stoppable_servers,
-)
+from rke2_acceptance.cluster.inventory.drill_targets import find_server_stop_refusal
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.findings import (
@@ -49,12 +43,19 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
 )
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
 from rke2_acceptance.components.control_plane.outage_coverage import (
     OutageCoverage,
     has_floating_vip,
 )
 from rke2_acceptance.components.control_plane.outage_leases import check_leases_renewed
+from rke2_acceptance.components.control_plane.outage_target import (
+    avoid_leader,
+    find_etcd_leader,
+    list_candidates,
+    select_by_vip,
+)
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
     check_etcd_voter_on_every_server,
@@ -318,7 +319,7 @@ class ControlPlaneOutage(Drill):
 
     Args:
         name: The node to stop (F6-2). The default is the inventory's `outage_target`. Without
-            either, the drill chooses one that is safe to stop.
+            either, the drill chooses one that is safe to stop, and avoids etcd's leader.
     """
 
     def __init__(self, context: DrillContext, name: str | None = None) -> None:
@@ -331,13 +332,18 @@ class ControlPlaneOutage(Drill):
         self.target: Node
         self._nodes_before = NodeList(())
         self._held_vip = False
+        self._leader: str | None = None
 
     def prepare(self) -> Node:
         """Choose and return the node to stop, after checking etcd, ports and volumes."""
         cluster = self.context.cluster
         requested = [node for node in cluster.control_planes if node.name == self.target_name]
         refuse_if(find_server_stop_refusal(cluster))
-        self.target = requested[0] if requested else self._choose_target()
+        candidates = requested or list_candidates(cluster)
+        has_choice = len(candidates) > 1
+        planned = make_placeholder_node("target") if has_choice else candidates[0]
+        self._leader = self.context.or_placeholder(lambda: find_etcd_leader(self.etcd_status), None)
+        self.target = self.context.or_placeholder(lambda: self._choose_target(candidates), planned)
         if not cluster.has(Part.RUNBOOK_SITE):
             self._refuse_if_volumes_are_mounted()
         self.context.require(
@@ -357,7 +363,9 @@ class ControlPlaneOutage(Drill):
             undone=f"rke2-server runs on {name}, {self.recovered_message}",
             undo_failed=f"could not confirm that rke2-server on {name} rejoined the cluster",
             vip_holder=f"before the stop, the VIP was on {', '.join(holders)}" if holders else "",
+            candidates=[node.name for node in candidates] if has_choice else [],
         )
+        self._add_leader_to_messages()
         return self.target
 
     def _list_vip_holders(self) -> tuple[str, ...]:
@@ -374,44 +382,40 @@ class ControlPlaneOutage(Drill):
         ):
             raise DrillRefusedError(format_findings(findings))
 
-    def _choose_target(self) -> Node:
-        """Return the server to stop. A plan cannot name it if that depends on the VIP."""
-        cluster = self.context.cluster
-        candidates = list_stoppable_servers(cluster)
-        if cluster.outage_target:
-            refuse_if(find_outage_target_refusal(cluster.outage_target, cluster))
-            candidates = [cluster.node(cluster.outage_target)]
-        if not has_floating_vip(cluster):
-            return candidates[0]
-        planned = candidates[0] if cluster.outage_target else make_placeholder_node("target")
-        return self.context.or_placeholder(lambda: self._choose_by_vip(candidates), planned)
+    def _choose_target(self, candidates: Sequence[Node]) -> Node:
+        """Return the server to stop, considering first the VIP and then etcd's leader."""
+        is_requested = candidates[0].name == self.target_name
+        if has_floating_vip(self.context.cluster) and not is_requested:
+            candidates = select_by_vip(candidates, self.context, self.vip)
+        return avoid_leader(candidates, self._leader, self._may_stop)
 
-    def _choose_by_vip(self, candidates: Sequence[Node]) -> Node:
-        """Prefer the VIP's holder with kube-vip, and any other server with keepalived.
+    def _may_stop(self, node: Node) -> bool:
+        """Return whether the server is known to have no obstacle."""
+        # Warnings matter only for the chosen server, which the engine measures again.
+        context = replace(self.context, log=lambda *_, **_fields: True, add_note=lambda _: None)
+        try:
+            context.require_may_go_down([node], self._disruption_kind)
+            return not (
+                check_server_ports_open(self.ports.for_node(node))
+                or check_killall_unmounts_no_volume(node, context.cluster, context.client)
+            )
+        except (DrillRefusedError, InconclusiveError):
+            return False
 
-        If the suite logs in at the VIP, only a server that is known not to hold it is stopped.
-        """
-        cluster = self.context.cluster
-        status = self.vip.status()
-        holders = status.holders
-        if way_in := find_reason_not_to_move_vip(cluster, self.context.list_ssh_addresses()):
-            without_vip = {server.node for server in status.nodes if server.vip == ()}
-            candidates = [
-                node for node in candidates if node.name in without_vip or not node.runs_api_server
-            ]
-            refuse_if(None if candidates else way_in)
-        wants_holder = cluster.has(Part.KUBE_VIP)
-        target = min(candidates, key=lambda node: (node.name in holders) != wants_holder)
-        if wants_holder and target.name not in holders and not cluster.outage_target:
-            reason = way_in or (
-                find_reason_not_to_stop(cluster.node(holders[0]), cluster)
-                if holders
-                else "no server is known to hold it"
+    def _add_leader_to_messages(self) -> None:
+        """Say whether the target is etcd's leader, which would explain a long outage."""
+        name = self.target.name
+        messages = self.messages
+        if name == self._leader:
+            messages.ready = f"the target is {name}, etcd's leader, so an election will follow"
+            messages.survived += ", which was etcd's leader"
+            messages.failure_detail = (
+                f"{name} was etcd's leader, so the API had to wait for an election"
             )
-            self.context.add_note(
-                f"{self.context.gate}: the failover of the VIP was not tested, because {reason}"
-            )
-        return target
+        elif self._leader:
+            messages.survived += ", which was not etcd's leader"
+        elif self.target.runs_etcd:
+            messages.survived += "; it is unknown whether that was etcd's leader"
 
     @property
     def deviation(self) -> str | None:
@@ -429,8 +433,13 @@ class ControlPlaneOutage(Drill):
 
     def list_disruptions(self) -> Sequence[tuple[Node, DisruptionKind]]:
         """Return the target, which is stopped with the inventory's stop method."""
+        return [(self.target, self._disruption_kind)]
+
+    @property
+    def _disruption_kind(self) -> DisruptionKind:
+        """Return how the inventory's stop method takes a server down."""
         is_killall = self.context.cluster.stop_method is StopMethod.KILLALL
-        return [(self.target, DisruptionKind.KILLALL if is_killall else DisruptionKind.STOP)]
+        return DisruptionKind.KILLALL if is_killall else DisruptionKind.STOP
 
     def fault_steps(self) -> Sequence[Step]:
         """Return the steps that stop the target's server with the inventory's stop method."""
@@ -459,7 +468,7 @@ class ControlPlaneOutage(Drill):
         the target's ports must still be closed, and the other nodes must renew their Leases.
         """
         context = self.context
-        coverage = OutageCoverage(context.cluster, self.target, self._nodes_before)
+        coverage = OutageCoverage(context.cluster, self.target, self._nodes_before, self._leader)
         # The wait for the Leases is part of the watch, so it adds no time on a healthy cluster.
         watch = Deadline.after(context.cluster.limits.outage_watch)
         lease_findings = check_leases_renewed(context, self.target, coverage.ready_nodes)
@@ -492,6 +501,8 @@ class ControlPlaneOutage(Drill):
                     "the inventory's `outage_target` chooses the server to stop"
                 )
         context.record_fact("etcd member stopped", self.target.runs_etcd)
+        if self._leader:
+            context.record_fact("etcd leader stopped", self.target.name == self._leader)
         if has_floating_vip(context.cluster):
             context.record_fact("VIP moved", has_vip_moved)
         if warnings := coverage.list_warnings():

@@ -21,11 +21,12 @@ def has_floating_vip(cluster: Cluster) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class OutageCoverage:
-    """The server to stop, and the registered nodes as they were before that."""
+    """The server to stop, and the registered nodes and etcd's leader as they were before that."""
 
     cluster: Cluster
     target: Node
     registered: NodeList
+    leader: str | None = None
 
     @property
     def ready_nodes(self) -> list[str]:
@@ -58,6 +59,8 @@ class OutageCoverage:
             phrases.append("the loss of an API server")
         if self.target != cluster.first_control_plane:
             phrases.append(f"the loss of the first server ({cluster.first_control_plane.name})")
+        if self.leader and self.leader != self.target.name:
+            phrases.append(f"the loss of etcd's leader ({self.leader})")
         if has_floating_vip(cluster) and not has_vip_moved:
             phrases.append("a move of the VIP")
         if untested := self._list_not_ready():

@@ -130,7 +130,7 @@ def test_nothing_is_stopped_if_every_server_may_hold_the_vip_at_which_the_suite_
     assert hosts.changes == []
 
 
-@pytest.mark.parametrize(("holders", "target", "notes"), [([CP03], CP03, 0), ([], CP01, 1)])
+@pytest.mark.parametrize(("holders", "target", "notes"), [([CP03], CP03, 0), ([], CP02, 1)])
 def test_with_kube_vip_the_holder_is_chosen_or_a_note_says_why_not(holders, target, notes):
     hosts = build_hosts(KUBE_VIP_CLUSTER)
     assign_vip(hosts.servers, *holders)

@@ -9,7 +9,7 @@ selftests = .ci/selftests selftests -n 4 --dist=worksteal $(if $(JUNIT),--junitx
 lab_stages := $(addprefix machines-,preflight first-contact ssh health ceph-storage upgrade \
 	pod-health pod-network pod-causes pod-charts pod-outage pod-kubeconfig hardened roll-checks \
 	pod-upgrade controller all-faults restore-takeover restore-replace restore-late-boot keep-data \
-	keep-data-killed restore-new-servers+restore-overwrite rollback seal freeze)
+	keep-data-killed restore-new-servers+restore-overwrite rollback seal freeze drill-safety)
 benchmarks := $(addprefix bench-,tools cold_start whole_runs health page_load batches preflight \
 	own_gates health_history health_pods health_api_only discovery upgrade network backup)
 extended := $(addprefix extended-,cli cluster compat components drills lab operations project \

@@ -18,6 +18,7 @@ from machines import (
     ceph_secret,
     ceph_verification,
     dirs,
+    drill_safety,
     faults,
     freeze,
     gateway_plan,
@@ -172,6 +173,8 @@ class AcceptanceRun:
                     interrupted_restore.verify_interrupted_restore(
                         case, self._copy_reports(f"seal-{interrupted_restore.CASES.index(case)}")
                     )
+        if Stage.DRILL_SAFETY in selected:
+            drill_safety.verify_drill_safety(self.folder / "reports", self.counter.step)
         if Stage.FREEZE in selected:
             freeze.verify_freeze(self._copy_reports(Stage.FREEZE), self.counter.step)
         if Stage.DRILLS in selected:

@@ -43,6 +43,11 @@ systemctl list-units --all --plain --no-legend 'rke2-undo-*' 'rke2-drill-*' 'rke
 find /etc/systemd/system -path '*/rke2-*.service.d/*acceptance*'
 find /var/lib/rancher/rke2-acceptance/seal -type f ! -name seal.sh ! -name lock
 """
+_SHOW_SEAL_STATE: Final = f"""
+ls -di /var/lib/rancher/rke2-acceptance/seal/* {cluster.DATA_DIR}/server/db*
+systemctl show --property=ActiveState,InvocationID,Job {cluster.SERVER_UNIT}
+"""
+_WRONG_NODE_STATUS: Final = 75
 _SERVER_COMMAND: Final = re.compile(r"on (\S+):\s+(sudo /bin/sh \S+/seal\.sh .*)")
 _DOWNLOAD_COMMAND: Final = re.compile(r"(?m)^ +(bash \S+)$")
 _START_ADVICE: Final = re.compile(r"systemctl (?:\S+ )?(?:re)?start|seal\.sh (?:lift|free)")
@@ -85,6 +90,35 @@ def verify_freeze(reports: Path, step: Step) -> None:
         suite.attest_unsupported_gates(reports, ("C.5", "C.6"))
         run_until_failure(step, _STEPS, team, "freeze: ")
         _require_no_agent_joined()
+
+
+def verify_wrong_terminal(reports: Path) -> None:
+    """Leave a FREEZE, while pasting each printed start on the wrong servers, and then twice."""
+    with _create_team(reports) as team:
+        suite.attest_unsupported_gates(reports, ("C.5", "C.6"))
+        _freeze(team)
+        for server in _SERVERS:
+            argv = _read_start_command(team, server)
+            for other in _SERVERS:
+                if other is not server:
+                    _require_no_change(other, argv, _WRONG_NODE_STATUS)
+            server.check_output(*argv)
+            cluster.wait_for_active_unit(server, cluster.SERVER_UNIT)
+            _require_no_change(server, argv, 0)
+        _clear_latch(team)
+
+
+def _require_no_change(server: Container, argv: list[str], status: int) -> None:
+    """Require that a command has this exit status, and leaves seals, databases and RKE2 alone."""
+    before = server.check_output("sh", "-ec", _SHOW_SEAL_STATE)
+    result = server.run(argv)
+    after = server.check_output("sh", "-ec", _SHOW_SEAL_STATE)
+    if result.returncode != status or after != before:
+        raise UnexpectedResultError(
+            f"`{argv[-1]}` exited {result.returncode} on {server.machine.name}, expected {status} "
+            f"and no change\nbefore:\n{before}\nafter:\n{after}"
+        )
+    require_texts(result.stdout + result.stderr, ["nothing was changed"])
 
 
 @contextmanager
@@ -155,13 +189,18 @@ def _wait_for_next_step(team: _Team) -> str:
 
 
 def _start_server(team: _Team, server: Container) -> None:
-    """Require that the next step is one command on this server, and run it."""
+    """Run the printed command that starts this server."""
+    server.check_output(*_read_start_command(team, server))
+
+
+def _read_start_command(team: _Team, server: Container) -> list[str]:
+    """Require that the next step is one command on this server, and return how a user runs it."""
     output = _wait_for_next_step(team)
     commands = dict(_SERVER_COMMAND.findall(output))
     name = server.machine.name
     if list(commands) != [name]:
         raise UnexpectedResultError(f"the next step is not the start of {name}\n{output}")
-    server.check_output("runuser", "-u", topology.SSH_USER, "--", "sh", "-c", commands[name])
+    return ["runuser", "-u", topology.SSH_USER, "--", "sh", "-c", commands[name]]
 
 
 def _start_normally(team: _Team) -> None:

@@ -24,6 +24,8 @@ class Stage(StrEnum):
         SEAL: A restore that is interrupted at each kind of step.
         FREEZE: F6 with a closed port, and both ways out of a kill just after its reset.
         DRILLS: The drills of the control planes.
+        DRILL_SAFETY: Drills with etcd's leader as the first choice, a lasting outage, a sleeping
+            workstation, and commands that are pasted on the wrong server.
         WORKERS: The phases and drills of the workers.
         CEPH: The workers, and then the routing to Ceph.
         CEPH_STORAGE: The gates before the RBD driver, compared with a real `rbd create`.
@@ -63,6 +65,7 @@ class Stage(StrEnum):
     SEAL = "seal"
     FREEZE = "freeze"
     DRILLS = "drills"
+    DRILL_SAFETY = "drill-safety"
     WORKERS = "workers"
     CEPH = "ceph"
     CEPH_STORAGE = "ceph-storage"

@@ -31,3 +31,18 @@ def test_the_newest_settings_count_but_a_key_in_either_checkout_fails(tmp_path, 
     assert warning.level == "WARN"
     assert (failure.level, failure.where) == ("FAIL", behind)
     assert key not in repr(result)
+
+
+@pytest.mark.parametrize(
+    ("path", "is_refused"), [(CSI_CONFIG_PATHS[0], True), (f"{CSI_CONFIG_PATHS[0]}.orig", False)]
+)
+def test_uncommitted_settings_in_the_other_checkout_fail(tmp_path, path, is_refused):
+    site = TwoCheckouts(tmp_path)
+    merge(site.bastion, FILES)
+    site.workstation.commit("Try the settings", **FILES)
+    (site.cluster.controller["infrastructure"] / path).write_text("userKey: an-Invented-key-4711")
+
+    result = CephSettings(site.cluster, LocalClient()).newest_config()
+
+    hosts = [finding.where for finding in result.findings if finding.level == "FAIL"]
+    assert hosts == ([WORKSTATION] if is_refused else [])

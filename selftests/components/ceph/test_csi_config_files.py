@@ -7,9 +7,11 @@ import pytest
 import yaml
 
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.ceph.ceph_cluster import NoAccess
 from rke2_acceptance.components.ceph.csi.config_files import parse_csi_config_file
 from rke2_acceptance.components.ceph.csi.settings import (
     CsiConfig,
+    check_ceph_fits_settings,
     check_csi_config_complete,
     check_csi_monitors_match,
     list_config_warnings,
@@ -58,6 +60,7 @@ WORKING_VALUES = [
     VALUES + "monitors: [192.168.96.99]",
     VALUES + "a: &same 1\nb: &same 2\n---\n",
     VALUES + "# clusterID: <cluster-id>",
+    VALUES + "# userKey: /root/ceph/keyfile",
     "csiConfig: [{clusterID: <cluster-id>}]\n" + VALUES,
     f"base: &base {{monitors: [{MONITOR}]}}\ncsiConfig: [{{<<: *base, clusterID: {FSID}}}]",
     VALUES + f"    <<: [{{monitors: [{MONITOR}]}}, {{monitors: []}}]",
@@ -242,3 +245,46 @@ def test_an_excessive_file_is_refused_but_still_searched_for_keys(name):
     with pytest.raises(InconclusiveError, match="more than 64 levels, or aliases"):
         check(values)
     assert "contains a Ceph key" in check(f"{values}\nuserKey: an-Invented-key-4711")[1]
+
+
+@pytest.mark.parametrize(
+    ("monitor", "verdict"),
+    [
+        ("192.168.96.x:6789", "FAIL"),
+        ("192.168.96.l0", "FAIL"),
+        ("x.x.x.x", "FAIL"),
+        ("MON_IP:6789", "FAIL"),
+        ("changeme1", "FAIL"),
+        ("localhost", "FAIL"),
+        ("v2:192.168.96.10:6789", "FAIL"),
+        ("1.mon.ceph.internal:6789", "WARN"),
+        ("CEPH-MON1", "WARN"),
+    ],
+)
+def test_a_mistyped_monitor_is_not_taken_for_a_dns_name(monitor, verdict):
+    assert check(VALUES.replace(MONITOR, monitor))[0] == verdict
+
+
+@pytest.mark.parametrize(
+    ("line", "verdict"),
+    [
+        ("  csi.storage.k8s.io/provisioner-secret-name: REPLACE_WITH_SECRET", "FAIL"),
+        ("  csi.storage.k8s.io/provisioner-secret-namespace: ${NAMESPACE}", "FAIL"),
+        ("  csi.storage.k8s.io/provisioner-secret-namespace: ${pvc.namespace}", "WARN"),
+        ("  csi.storage.k8s.io/provisioner-secret-namespace: kube-system", "PASS"),
+        ("reclaimPolicy: delete", "FAIL"),
+        ("reclaimPolicy: Delete", "PASS"),
+    ],
+)
+def test_the_class_needs_a_valid_secret_name_and_reclaim_policy(line, verdict):
+    assert check(storage_class=CLASS + line)[0] == verdict
+
+
+@pytest.mark.parametrize(
+    ("port", "pool", "failures"),
+    [("3300", "kubernetes", 0), ("6798", "kubernetes", 1), ("6789", "rbd", 1)],
+)
+def test_without_a_login_the_port_and_the_pool_must_match_the_inventory(port, pool, failures):
+    config = parse(VALUES.replace("6789", port), CLASS.replace("kubernetes", pool))
+    findings = check_ceph_fits_settings(NoAccess("there is no login"), config, CLUSTER)
+    assert sum(finding.level == "FAIL" for finding in findings) == failures

@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 _PLACEHOLDER = re.compile(
     r"<[^<>]*>|\$\{[^{}]*\}|\{\{[^{}]*\}\}|\bx{4,}\b"
-    r"|\b(?:replace|change|fill)[-_ ]?(?:me|this|in)\b|\breplace[-_]with|placeholder"
+    r"|(?<![a-z])(?:replace|change|fill)[-_ ]?(?:me|this|in)(?![a-z])"
+    r"|\breplace[-_]with|placeholder"
     r"|\bto[-_ ]?do\b|\btbd\b|\byour[-_]|\bexample\b"
     r"|00000000-0000-0000-0000-000000000000|\b(?:192\.0\.2|203\.0\.113)\.",
     re.IGNORECASE,
@@ -40,8 +41,8 @@ _KEY_NAMES: Final = ("userKey", "adminKey")
 _KEY_SETTING = re.compile(
     r"""\b(?:user|admin)Key['"]?[ \t]*:\s*+(?:[|>][-+]?\s++)?['"]?(?P<value>[^\s'",}#:]++)(?!:)"""
 )
-# Words such as `unused` or `SET_BY_HAND` are not a key.
-_GENERATED_VALUE = re.compile(r"(?![a-z_-]+\Z|[A-Z_-]+\Z)[\w+/=-]{12,}")
+# Words such as `unused` or `SET_BY_HAND`, and paths, are not a key.
+_GENERATED_VALUE = re.compile(r"(?![a-z_-]+\Z|[A-Z_-]+\Z|/[a-z]+/)[\w+/=-]{12,}")
 # One address of Ceph's `mon_host`. Brackets group them, as in `[v2:HOST:3300,v1:HOST:6789]`.
 _MONITOR = re.compile(
     r"\[?(?:(?:v1|v2|any):)?"
@@ -49,6 +50,14 @@ _MONITOR = re.compile(
     r"(?::(?P<port>\d{1,5}))?(?:/\d+)?\]?",
     re.ASCII,
 )
+# No top-level domain starts with a digit, and `192.168.96.x` is an unfinished address.
+_RESEMBLES_ADDRESS = re.compile(r":|(?:^|\.)\d[\w-]*\.?$|^(?:(?:\d+|[xX]+)\.){2}\w+\.\w+$")
+# A variable's name, such as `MON_IP`, or the driver's own pod.
+_NOT_A_MONITOR = re.compile(r"[A-Z\d]*_[A-Z\d_]*|localhost|::1")
+_SWAPPED_PROTOCOL = re.compile(r"\[?(?:v2:.*:6789|v1:.*:3300)\b")
+_SECRET_PARAMETER = re.compile(r"csi\.storage\.k8s\.io/[a-z-]*secret-name(?:space)?")
+# The provisioner expands only the templates for the volume and its claim.
+_SECRET_REFERENCE = re.compile(r"(?:[a-z\d.-]|\$\{pvc?\.[^{}]+\})+")
 _MAX_PORT: Final = 65535
 _OPTIONAL_SECTIONS: Final = ("storageClass", "secret", "volumeSnapshotClass")
 """The chart ignores these sections unless they have `create: true`."""
@@ -192,8 +201,9 @@ def _parse_monitor(cluster_id: str, text: str) -> Monitor | None:
         return None
     port = int(match["port"] or 0)
     monitor = Monitor(cluster_id, match["host"].strip("[]"), port or None)
-    # No top-level domain starts with a digit, so such a host is a mistyped address.
-    if re.search(r":|(?:^|\.)\d[\w-]*\.?$", monitor.host):
+    if _NOT_A_MONITOR.fullmatch(monitor.host):
+        return None
+    if _RESEMBLES_ADDRESS.search(monitor.host):
         try:
             ip_address(monitor.host)
         except ValueError:
@@ -269,10 +279,13 @@ class _SettingsReader:
             text = self._read_string(value, "monitor", entry, "`csiConfig`")
             if not text or _PLACEHOLDER.search(text):
                 continue
-            parsed = [_parse_monitor(cluster_id, word) for word in re.findall(r"[^\s,;]+", text)]
+            words = re.findall(r"[^\s,;]+", text)
+            parsed = [_parse_monitor(cluster_id, word) for word in words]
             self._monitors += filter(None, parsed)
             if not (parsed and all(parsed)):
                 self._add_error(value, "has a monitor that is not a valid HOST or HOST:PORT")
+            elif any(map(_SWAPPED_PROTOCOL.match, words)):
+                self._add_error(value, "has the wrong port for a protocol: v1 is 6789, v2 is 3300")
 
     def _read_object(self, manifest: YamlValue) -> None:
         """Read one Kubernetes object."""
@@ -295,6 +308,8 @@ class _SettingsReader:
                 self._add_error(name, "has an apiVersion other than storage.k8s.io/v1")
             elif name == "allowVolumeExpansion" and _is_string(value):
                 self._add_error(name, "has a string where a boolean is expected")
+            elif name == "reclaimPolicy" and value not in ("", "Delete", "Retain"):
+                self._add_error(name, "has a reclaimPolicy other than Delete or Retain")
         metadata = _get_fields(fields["metadata"])
         for section in (fields.get("parameters"), *map(metadata.get, ("annotations", "labels"))):
             for name, value in _get_fields(section).items():
@@ -312,6 +327,9 @@ class _SettingsReader:
             self._pools.append(self._read_string(fields.get("pool"), "pool", section, title))
         if data_pool := fields.get("dataPool"):
             self._data_pools.append(self._read_string(data_pool, "dataPool", section, title))
+        for name, value in fields.items():
+            if _SECRET_PARAMETER.fullmatch(name) and not _SECRET_REFERENCE.fullmatch(str(value)):
+                self._add_error(name, "has a placeholder or an invalid name for the Secret")
 
     def _read_string(
         self, value: YamlValue | None, name: str, section: YamlValue | None, title: str

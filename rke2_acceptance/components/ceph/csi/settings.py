@@ -146,8 +146,14 @@ class CephSettings(Observer):
         """Return the CSI configuration of the workstation or the bastion, whichever is ahead."""
         result = yield from query_newest_checkout(self, self._read_config, WORKSTATION)
         location = result.newest.location
-        checkout = yield or_unknown(query_checkout(self, location))
+        checkout, *other_checkouts = yield [
+            or_unknown(query_checkout(self, item.location))
+            for item in (result.newest, result.other)
+            if item
+        ]
         findings = list(result.findings)
+        for other_checkout in other_checkouts:
+            findings += _check_settings_committed(other_checkout)
         if result.other and result.other.settings is not None:
             other = require_known(result.other.settings)
             findings += _check_other_checkout(other, result.other.location.host)
@@ -277,6 +283,23 @@ def _check_other_checkout(config: CsiConfig, host: str) -> Iterator[Finding]:
             yield from (Finding(finding, where=host) for finding in _list_exposed_keys(file))
 
 
+def _check_settings_committed(checkout: Checkout | NoCheckout | Unknown) -> Iterator[Finding]:
+    """Yield a finding for each edited file in the checkout whose settings do not count.
+
+    The playbook may run there all the same, and only committed files are searched for a key.
+    """
+    if not isinstance(checkout, Checkout) or isinstance(checkout.changes, Unknown):
+        yield Finding("the other checkout was not checked for uncommitted edits", level=Level.WARN)
+        return
+    for path in CSI_CONFIG_PATHS:
+        if any(line.endswith(f" {path}") for line in checkout.changes):
+            yield Finding(
+                f"{path} has uncommitted changes, which the playbook would apply from there",
+                where=checkout.location.host,
+                hint=Fix("undo them, or have them reviewed and merged; never commit the Ceph key"),
+            )
+
+
 def _check_config_files(config: CsiConfig) -> Problems:
     """Yield a problem for each missing or invalid file, placeholder or unknown clusterID."""
     for path, file in config.files:
@@ -356,13 +379,36 @@ def check_csi_monitors_match(
     return ()
 
 
+def _check_inventory_fits_settings(config: CsiConfig, cluster: Cluster) -> Iterator[Finding]:
+    """Yield a finding if the driver has other ports or another pool than the inventory."""
+    ceph = require_ceph(cluster)
+    hint = Fix("correct the settings in a reviewed pull request, or `ceph` in the inventory")
+    if ports := {monitor.port for monitor in config.monitors if monitor.port} - set(ceph.ports):
+        yield Finding(
+            f"values.yaml has a monitor on port {min(ports)}, which F1 did not test",
+            expected=f"expected {' or '.join(map(str, ceph.ports))}",
+            hint=hint,
+        )
+    pools = {pool for file in config.readable_files for pool in file.pools}
+    if pools and ceph.pool not in pools:
+        yield Finding(
+            f"the StorageClass uses the pool {excerpt(', '.join(sorted(pools)))}",
+            expected=f"expected {ceph.pool}",
+            hint=hint,
+        )
+
+
 def check_ceph_fits_settings(
     ceph: CephCluster | NoAccess, config: CsiConfig, cluster: Cluster
 ) -> Iterator[Finding]:
-    """Yield what would keep the driver from using this Ceph, or a warning if it was not queried."""
+    """Yield what would keep the driver from using this Ceph.
+
+    If Ceph was not queried, yield a warning, and compare the settings with the inventory instead.
+    """
     if isinstance(ceph, NoAccess):
         message = f"Ceph's fsid, monitors, pool and OSDs were not checked, because {ceph.reason}"
         yield Finding(message, level=Level.WARN)
+        yield from _check_inventory_fits_settings(config, cluster)
         return
     files = config.readable_files
     hint = Fix("if `rbd_host` uses the right Ceph, correct the settings in a reviewed pull request")

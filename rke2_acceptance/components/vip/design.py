@@ -38,6 +38,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.api import Readyz
 
 _LOCALHOST_PATTERN = r"(?:127\.0\.0\.1|localhost)"
+# Unlike `exclude`, these parameters leave out none of the API's checks.
+_HARMLESS_QUERY = r"(?:[?&](?:verbose|timeout)(?:=[\w.]*)?)*+"
+_DEFAULT_ASSIGNMENT = re.compile(r'^[ \t]*: +("?\$\{(\w+):?=[^{}]*\}"?)', re.MULTILINE)
 _VARIABLE_ASSIGNMENT = re.compile(
     r"(?:^|;)[ \t]*(?:(?:export|readonly|declare|local)[ \t]+(?:-\w+[ \t]+)?)?"
     r"(?P<name>[A-Za-z_]\w*)="
@@ -78,8 +81,9 @@ def _find_check_script_defects(text: str, network: Network) -> tuple[list[str], 
 
 def _list_defects(code: str, network: Network) -> Iterator[str]:
     """Yield a phrase for each required probe that the script omits or runs insecurely."""
-    url = rf"https://{_LOCALHOST_PATTERN}:{network.api_port}/readyz(?:\?verbose(?!&))?(?![\w/?])"
-    if not re.search(url, code):
+    url = rf"https://{_LOCALHOST_PATTERN}:{network.api_port}/readyz{_HARMLESS_QUERY}(?![\w/?]|&\w)"
+    # The shell joins the quoted and the unquoted parts of a word.
+    if not re.search(url, re.sub("[\"']", "", code)):
         yield f"does not probe https://127.0.0.1:{network.api_port}/readyz"
     options = ("--cacert", "--cert", "--key")
     if missing := [option for option in options if not re.search(rf"{option}[\s=]", code)]:
@@ -105,6 +109,8 @@ def _normalize_script(text: str) -> str:
     """Return the script with comments removed, lines joined and simple variables expanded."""
     joined = text.replace("\\\n", " ")
     code = "\n".join(line for line in joined.splitlines() if not line.lstrip().startswith("#"))
+    # The statement `: "${NAME:=value}"` is another way to write `NAME="${NAME:=value}"`.
+    code = _DEFAULT_ASSIGNMENT.sub(r"\2=\1", code)
     values: dict[str, str] = {}
     for match in _VARIABLE_ASSIGNMENT.finditer(code):
         unresolved = f"${match['name']}"

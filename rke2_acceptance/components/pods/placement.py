@@ -33,7 +33,7 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
     """Return a finding for each platform workload pod on a server.
 
     System pods may run there, and so may pods that tolerate the servers' taint, unless they have
-    or select the worker label.
+    or select the worker label. A toleration does not excuse a pod of the platform's namespace.
     """
     move_workload = Fix(
         "Have its owner move or remove the workload. Tainting the server with NoSchedule keeps "
@@ -121,8 +121,11 @@ def _get_platform_workload_reason(pod: Pod, cluster: Cluster) -> str:
         return f"it has the label {label.key}={label.value}"
     if label and label in pod.requested_node_labels:
         return f"it selects nodes with {label.key}={label.value}"
-    if _is_system_pod(pod, cluster) or _tolerates_server_taint(pod, cluster):
+    if _is_system_pod(pod, cluster):
         return ""
+    if _tolerates_server_taint(pod, cluster):
+        is_platform = pod.namespace == cluster.names.get("argocd_target_namespace", "platform")
+        return "it is in the platform's namespace, and tolerates the taint" if is_platform else ""
     return f"neither a mirror pod nor a DaemonSet pod, owner {', '.join(pod.owners) or 'none'}"
 
 

@@ -79,7 +79,12 @@ _STRICT_GIT_OPTIONS = (
 )
 _STATUS_ARGUMENTS = "status --porcelain --untracked-files=normal --ignore-submodules=none"
 _UNTRACKED_PREFIX = "?? "
-_ANSIBLE_VARIABLES_PATH = re.compile(r"\b(?:group|host)_vars/")
+# Ansible loads these files although no tracked file names them.
+_LOADED_BY_ANSIBLE = re.compile(
+    r"\b(?:group|host)_vars/"
+    r"|[ /]ansible\.cfg$"
+    r"|\broles/[^/]+/(?:defaults|handlers|meta|tasks|vars)/(?:main(?:\.ya?ml|\.json|/.*)?)?$"
+)
 _UNSHALLOW_ARGUMENTS = Fix("fetch --unshallow origin")
 
 REQUIRED_ADR_FILES: Final = ("ADR-0004-rke2-api-endpoint.md", "ADR-0005-cilium-first-addon.md")
@@ -281,7 +286,7 @@ def _list_uncommitted_changes(
 def _is_stray_file(status_line: str) -> bool:
     """Return whether a line of `git status` is an untracked file that Ansible would not load."""
     is_untracked = status_line.startswith(_UNTRACKED_PREFIX)
-    return is_untracked and not _ANSIBLE_VARIABLES_PATH.search(status_line)
+    return is_untracked and not _LOADED_BY_ANSIBLE.search(status_line)
 
 
 def _is_left_by_tofu(status_line: str, cluster: Cluster) -> bool:

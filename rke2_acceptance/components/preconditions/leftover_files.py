@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from functools import partial
 from pathlib import PurePosixPath
@@ -27,6 +28,10 @@ if TYPE_CHECKING:
 
 _TMP_DIRECTORY: Final = "/tmp"  # noqa: S108
 _KUBECONFIG_NAMES: Final = frozenset({"rke2-admin-kubeconfig", "rke2.yaml"})
+# A search cannot find the credential in a compressed or encoded copy.
+_PACKED_KUBECONFIG: Final = re.compile(
+    r"(?:.*kubeconfig|rke2\.yaml)(?:\.\w+)*\.(?:7z|b64|base64|bz2|gz|tgz|xz|zip|zst)"
+)
 _TEXT_SUFFIXES: Final = frozenset({".json", ".log", ".md", ".out", ".sh", ".sha256", ".txt"})
 # The value must follow, because a script that edits a kubeconfig may name the field.
 _CREDENTIAL_PATTERN: Final = "(client-key-data|token).?: *.?[A-Za-z0-9:._-]{20}|PRIVATE KEY-"
@@ -95,7 +100,7 @@ def _is_known_copy(path: PurePosixPath, cluster: Cluster) -> bool:
     """Return whether the file has the name of the admin kubeconfig or of the snapshot."""
     if path.name.startswith(_get_snapshot_name(cluster)):
         return path.suffix not in _TEXT_SUFFIXES
-    return path.name in _KUBECONFIG_NAMES
+    return path.name in _KUBECONFIG_NAMES or bool(_PACKED_KUBECONFIG.fullmatch(path.name))
 
 
 def _has_match(result: Result) -> bool:

@@ -208,6 +208,11 @@ def test_a_pod_that_tolerates_the_servers_taint_only_warns(key, labels, verdict)
     assert "{.spec.tolerations}" in GET_PODS
 
 
+def test_a_toleration_does_not_excuse_a_pod_of_the_platform():
+    pod = pod_object("portal", CP, "platform", spec={"tolerations": [{"operator": "Exists"}]})
+    expect(world_with_pods(pod), "C.8", "FAIL")
+
+
 def test_a_terminating_pod_still_counts():
     pod = pod_object("web", CP, "default")
     pod["metadata"]["deletionTimestamp"] = "2026-11-30T12:00:00Z"

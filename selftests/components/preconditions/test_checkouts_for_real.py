@@ -317,6 +317,9 @@ def test_a_saved_plan_does_not_excuse_a_hidden_change(checkout):
         ("connectivity-test.log", False, "PASS"),
         ("connectivity-test.log", True, "UNKNOWN"),
         ("ansible/group_vars/all.yml", False, "FAIL"),
+        ("ansible/ansible.cfg", False, "FAIL"),
+        ("ansible/roles/rke2-server/vars/main.yml", False, "FAIL"),
+        ("ansible/roles/rke2-server/tasks/main.yml.orig", False, "PASS"),
     ],
 )
 def test_an_untracked_file_only_warns_unless_ansible_loads_it(

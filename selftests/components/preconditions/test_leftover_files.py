@@ -44,5 +44,12 @@ def test_a_file_without_a_credential_is_a_warning(tmp_path, name):
     assert "no credential was found" in warning
 
 
+@pytest.mark.parametrize("name", ["rke2-admin-kubeconfig.tar.gz", "rke2.yaml.b64"])
+def test_a_compressed_or_encoded_copy_fails(tmp_path, name):
+    world = build_cilium_world()
+    world.say(WORKSTATION, FIND, Reply(f"{tmp_path / name}\n"))
+    run_gate(world, "E.0").expect("FAIL", "was left behind")
+
+
 def test_a_file_that_cannot_be_read_is_inconclusive(tmp_path):
     run_with_file(tmp_path / "kubeconfig").expect("UNKNOWN")

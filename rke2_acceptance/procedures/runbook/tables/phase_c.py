@@ -114,7 +114,7 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "A pod in any other namespace than kube-system also counts as a workload, because it "
             "competes with etcd, unless it is static, belongs to a DaemonSet or tolerates the "
-            "servers' taint."
+            "servers' taint outside the platform's namespace."
         ),
     ),
 )

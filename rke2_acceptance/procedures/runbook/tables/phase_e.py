@@ -24,8 +24,9 @@ GATES: tuple[Gate, ...] = (
         reads="on {admin_host}: the type, owner, mode, size and age of hosts.json; in /tmp: "
         "whether a file that is named like a kubeconfig contains a credential",
         extra_demands=(
-            "No tracked file of the checkout is modified, because it would be applied unreviewed, "
-            "and no snapshot or other kubeconfig remains in /tmp, because they contain secrets."
+            "The checkout has no modified file and no untracked one that Ansible loads, because it "
+            "would be applied unreviewed. No snapshot or other kubeconfig remains in /tmp, "
+            "because they contain secrets."
         ),
     ),
     Gate(

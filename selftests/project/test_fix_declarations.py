@@ -49,6 +49,7 @@ REVIEWED = {
     "argocd/repository.py:_describe_failure",
     "backup/errors.py:__init__",
     "cilium/connectivity_history.py:check_no_new_restarts",
+    "cilium/release.py:check_agents_prove_installation",
     "examination/gate_causes.py:_add_agent_cause",
     "kube/kubeconfig.py:from_kubeconfig",
     "kube/kubeconfig_files.py:explain_errors",

@@ -29,8 +29,15 @@ def get_refusal_reason(kube):
     return result.reason
 
 
-@pytest.mark.parametrize("mode", ["644", "640", "400", "0600", "4600", "660", "6"])
-def test_only_mode_600_is_accepted(kube, mode):
+@pytest.mark.parametrize("mode", ["600", "400"])
+def test_a_private_mode_is_accepted(kube, mode):
+    kube.install_kubeconfig(head=f"{mode} ubuntu regular file\n".encode())
+    kube.serve(responding_with())
+    assert kube.get().status == 200
+
+
+@pytest.mark.parametrize("mode", ["644", "640", "440", "0600", "4600", "660", "6"])
+def test_any_other_mode_is_refused(kube, mode):
     kube.install_kubeconfig(head=f"{mode} ubuntu regular file\n".encode())
     reason = get_refusal_reason(kube)
     assert f"wetopi-ops01:~/secrets/rke2-admin-kubeconfig has mode {mode}" in reason

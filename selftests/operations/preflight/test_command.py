@@ -115,7 +115,7 @@ def test_the_printed_plan_stores_no_anchor_and_identifies_no_cluster(monkeypatch
     stash[CLUSTER] = cluster
     item = SimpleNamespace(get_closest_marker=lambda _: None, stash=pytest.Stash())
     monkeypatch.setattr(plan, "get_gate_key", lambda _: "preflight")
-    config = SimpleNamespace(stash=stash, option=SimpleNamespace(adopt=None))
+    config = SimpleNamespace(stash=stash, option=SimpleNamespace(adopt=None, attest=[]))
     text = "\n".join(plan.format_plan(config, [item]))
     assert "/cacerts" in text
     assert not re.search(r"(?m)^ +! |kubectl|xx-|redacted", text)

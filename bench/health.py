@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+import time
+from contextlib import closing
 from statistics import median
 from typing import TYPE_CHECKING, Final
 from unittest.mock import patch
@@ -17,6 +19,8 @@ from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 from rke2_acceptance.cluster.queries.prefetch import prefetch
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.operations.health.checks.firewall import check_server_ports
+from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.operations.health.examination.examine import examine_nodes
 from rke2_acceptance.operations.health.examination.log_reader import build_log_requests
 from rke2_acceptance.operations.health.examination.object_reader import MAX_BYTES, MAX_REQUESTS
@@ -32,6 +36,7 @@ if TYPE_CHECKING:
 _MAX_ROUND_TRIPS: Final = 15
 _ROUNDS_OF_0_4_0: Final = 5
 _MAX_EXAMINATION_ROUNDS: Final = 4
+_MAX_ADDED_TIMEOUTS: Final = 3
 
 
 def main() -> int:
@@ -58,8 +63,14 @@ def main() -> int:
     for nodes in options.nodes:
         seconds = _measure_duration(nodes, options.rounds)
         rows.append((f"Duration on {nodes} nodes", f"{seconds:.1f} s"))
+    largest = max(options.nodes)
+    timeouts = measure_closed_port(largest)
+    label = f"Connection timeouts that one closed port adds on {largest} nodes"
+    rows.append((label, f"{timeouts:.1f}"))
     print(format_markdown_table(["Health run", "Result"], rows))
     goals = {
+        f"one closed port adds at most {_MAX_ADDED_TIMEOUTS} connection timeouts": timeouts
+        <= _MAX_ADDED_TIMEOUTS,
         "a healthy run reads no pod's log": pod_logs == 0,
         "a healthy run needs at most one round of requests more than 0.4.0": health_rounds
         <= _ROUNDS_OF_0_4_0 + 1,
@@ -86,18 +97,44 @@ def _count_pod_logs_and_rounds(lab: BenchLab) -> tuple[int, int]:
     )
 
 
-def _count_logs_and_rounds(lab: BenchLab, failed: Sequence[Node]) -> tuple[int, int]:
-    """Break these nodes, and return the logs that health reads and the examination's rounds."""
+def measure_closed_port(nodes: int) -> float:
+    """Return the time that one closed port adds to H35, in connection timeouts."""
+    with start_bench_lab(nodes, 0.0, "g") as (lab, _):
+        healthy_seconds = _time_port_check(lab, expected_findings=0)
+        server = lab.cluster.control_planes[1]
+        port = lab.cluster.network.supervisor_port
+        _inject_faults(lab, [{"port-closed": {"node": server.name, "port": port}}])
+        blocked_seconds = _time_port_check(lab, expected_findings=1)
+        return (blocked_seconds - healthy_seconds) / lab.cluster.limits.connect
+
+
+def _time_port_check(lab: BenchLab, expected_findings: int) -> float:
+    """Return the number of seconds that health needs to check the servers' ports."""
+    cluster = lab.cluster
+    with closing(RemoteClient(cluster, BastionTransport(cluster))) as client:
+        started = time.monotonic()
+        prefetch(client, list_run_checks(cluster, ["H35"]), include_secrets=True)
+        findings = list(check_server_ports(HealthContext.without_history(cluster, client, "H35")))
+        assert len(findings) == expected_findings, findings
+        return time.monotonic() - started
+
+
+def _inject_faults(lab: BenchLab, faults: Sequence[object]) -> None:
+    """Apply a scenario with these faults to the running lab."""
     assert lab.control is not None
     assert lab.cluster.bastion is not None
-    scenario = lab.folder / "failed-nodes.yaml"
-    faults = [{"start-fails": node.name} for node in failed]
-    scenario.write_text(json.dumps({"name": "failed nodes", "faults": faults}), "utf-8")
-    cluster = lab.cluster
+    scenario = lab.folder / "faults.yaml"
+    scenario.write_text(json.dumps({"name": "faults", "faults": faults}), "utf-8")
     # The lab writes its own port into this file again, in place of the relay's.
     known_hosts = lab.cluster.bastion.known_hosts.read_bytes()
     lab.control({"scenario": str(scenario)})
     lab.cluster.bastion.known_hosts.write_bytes(known_hosts)
+
+
+def _count_logs_and_rounds(lab: BenchLab, failed: Sequence[Node]) -> tuple[int, int]:
+    """Break these nodes, and return the logs that health reads and the examination's rounds."""
+    _inject_faults(lab, [{"start-fails": node.name} for node in failed])
+    cluster = lab.cluster
     client = RemoteClient(cluster, BastionTransport(cluster))
     prefetch(client, list_run_checks(cluster, [check.id for check in CHECKS]), include_secrets=True)
     with patch.object(client, "_send_in_parallel", wraps=client._send_in_parallel) as send:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from math import ceil
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Node, Role
@@ -45,6 +46,8 @@ if TYPE_CHECKING:
 
 ETCD_PORTS: Final = (ETCD_CLIENT_PORT, ETCD_PEER_PORT)
 _MAX_NAMES: Final = 5
+_FIRST_ATTEMPTS_BUDGET: Final = 1.5
+"""How many connection timeouts the first attempts of all nodes may take in a quick test."""
 _LISTENER_LINE = re.compile(r"LISTEN\s+\d+\s+\d+\s+(?P<socket>\S+:\d{1,5})\s+\S+(?:\s.*)?")
 
 
@@ -113,7 +116,9 @@ class ServerPorts(Observer):
         return self.blocked.subquery(self.cluster.control_planes, ports)
 
     @query
-    def blocked(self, sources: Sequence[Node], only: Collection[int] = ()) -> Query[Findings]:
+    def blocked(
+        self, sources: Sequence[Node], only: Collection[int] = (), *, is_quick: bool = False
+    ) -> Query[Findings]:
         """Return a finding for each listening port to which a source twice fails to connect.
 
         A connection that could not be tested gives a finding with the level UNKNOWN.
@@ -121,33 +126,55 @@ class ServerPorts(Observer):
         Args:
             sources: The nodes that connect, each with one command for all its ports.
             only: If any are given, only these ports are reported.
+            is_quick: Whether a blocked port must cost less than three connection timeouts at any
+                cluster size. The first attempts then get shorter as the cluster grows, and only as
+                many nodes as can run at once retry a port with the full timeout.
         """
+        limits = self.cluster.limits
+        sources = [source for source in sources if not source.unreachable_reason]
+        timeout = limits.connect
+        max_retries = len(sources)
+        if is_quick and len(sources) > limits.parallel_commands:
+            batches = ceil(len(sources) / limits.parallel_commands)
+            timeout *= _FIRST_ATTEMPTS_BUDGET / batches
+            # A plan cannot know which nodes will retry, so it lists them all.
+            max_retries = self.or_placeholder(lambda: limits.parallel_commands, max_retries)
         results = yield {
-            source.name: or_unknown(self._probe_from(source, only))
-            for source in sources
-            if not source.unreachable_reason
+            source: or_unknown(self._probe_from(source, timeout)) for source in sources
+        }
+        failed_sources: dict[ServerPort, list[Node]] = {}
+        reasons: list[str] = []
+        for source, closed in results.items():
+            if isinstance(closed, Unknown):
+                reasons.append(closed.reason)
+                continue
+            for port in closed:
+                if not only or port.number in only:
+                    failed_sources.setdefault(port, []).append(source)
+        retries = yield {
+            (port, source.name): or_unknown(self._retry_if_listening(source, port))
+            for port, failed in failed_sources.items()
+            for source in failed[:max_retries]
         }
         failures: dict[ServerPort, dict[str, TcpResult]] = {}
-        reasons = []
-        for name, outcomes in results.items():
-            if isinstance(outcomes, Unknown):
-                reasons.append(outcomes.reason)
-                continue
-            for port, outcome in outcomes.items():
-                if isinstance(outcome, Unknown):
-                    reasons.append(outcome.reason)
-                elif outcome not in {None, TcpResult.OPEN}:
-                    failures.setdefault(port, {})[name] = outcome
-        unknown = dict.fromkeys(split_into_findings(*reasons))
+        for (port, name), outcome in retries.items():
+            if isinstance(outcome, Unknown):
+                reasons.append(outcome.reason)
+            elif outcome not in {None, TcpResult.OPEN}:
+                failures.setdefault(port, {})[name] = outcome
+        not_retried = [
+            _describe_not_retried(port, failed[max_retries:])
+            for port, failed in failed_sources.items()
+            if failed[max_retries:] and isinstance(retries[port, failed[0].name], TcpResult)
+        ]
+        unknown = dict.fromkeys(split_into_findings(*not_retried, *reasons))
         return (
             *(describe_blocked_port(port, outcomes) for port, outcomes in failures.items()),
             *(Finding(reason, level=Level.UNKNOWN) for reason in unknown),
         )
 
-    def _probe_from(
-        self, source: Node, only: Collection[int]
-    ) -> Query[dict[ServerPort, TcpResult | Unknown | None]]:
-        """Connect to the ports that the node uses, and return the retries of those that failed."""
+    def _probe_from(self, source: Node, timeout: float) -> Query[list[ServerPort]]:
+        """Connect to the ports that the node uses, and return those that failed."""
         network = self.cluster.network
         ports = []
         for server in self.cluster.control_planes:
@@ -155,19 +182,12 @@ class ServerPorts(Observer):
                 used = list_used_ports(source, server, network.api_port, network.supervisor_port)
                 ports += [ServerPort(server, number, purpose) for number, purpose in used.items()]
         if not ports:
-            return {}
+            return []
         destinations = [port.destination for port in ports]
         find_closed = self.observer_for(Ports).find_closed.subquery
-        result = yield or_unknown(
-            find_closed(source.name, destinations, self.cluster.limits.connect)
-        )
+        result = yield or_unknown(find_closed(source.name, destinations, timeout))
         closed = self.or_placeholder(lambda: list(require_known(result)), destinations)
-        retries = yield {
-            port: or_unknown(self._retry_if_listening(source, port))
-            for port in ports
-            if port.destination in closed and (not only or port.number in only)
-        }
-        return dict(retries)
+        return [port for port in ports if port.destination in closed]
 
     def _retry_if_listening(self, source: Node, port: ServerPort) -> Query[TcpResult | None]:
         """Connect again, or return None if the port's program is down, which other checks find."""
@@ -205,6 +225,16 @@ def describe_blocked_port(port: ServerPort, outcomes: Mapping[str, TcpResult]) -
         cause=f"blocked ports of {name}",
         diagnose=[f"on {name}: sudo nft list ruleset"],
         fix=[Fix(repair, Effect.HARMLESS)],
+    )
+
+
+def _describe_not_retried(port: ServerPort, sources: Sequence[Node]) -> Finding:
+    """Return the reason why the connections from these nodes count as not tested."""
+    names = format_first_names([source.name for source in sources], _MAX_NAMES)
+    return Finding(
+        f"TCP {port.number} of {port.server.name} was not probed again from {names}, "
+        "where one short attempt failed",
+        where=port.server.name,
     )
 
 

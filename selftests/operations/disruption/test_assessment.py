@@ -1,5 +1,6 @@
 """What a drill does about acceptances, and about questions that cannot be answered."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -90,6 +91,26 @@ def test_health_warns_about_a_blocked_port(lab):
     (finding,) = check_server_ports(context)
     assert (finding.id, finding.level) == (f"H35.port-blocked {THIRD}", Level.WARN)
     assert AGENT in finding
+
+
+def test_health_limits_its_wait_for_a_blocked_port_and_says_what_it_left_out(lab, monkeypatch):
+    timeouts = []
+
+    def record(result):
+        if b" 124" in result.stdout:
+            timeouts.append(float(re.search(r"timeout (\S+)", result.request.command)[1]))
+        return result
+
+    change_results(monkeypatch, "/dev/tcp", record)
+    inject(f"port-closed: {{node: {THIRD}, port: 9345}}", lab)
+    limits = replace(lab.cluster.limits, parallel_commands=1)
+    cluster = replace(lab.cluster, limits=limits)
+    context = HealthContext.without_history(cluster, ways.Client(lab), "H35")
+    (finding,) = check_server_ports(context)
+    assert finding.where == THIRD
+    assert timeouts[-1] == limits.connect
+    assert sum(timeouts) < 3 * limits.connect
+    assert f"was not probed again from {SECOND}, {AGENT}" in str(context.facts)
 
 
 def test_a_port_on_which_nothing_listens_is_not_blocked(lab):

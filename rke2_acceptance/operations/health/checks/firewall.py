@@ -38,5 +38,6 @@ def check_server_ports(ctx: HealthContext) -> Iterator[Finding]:
         ctx.leave_out(portion, not_checked_because(reason))
 
     sources = [node for node in ctx.cluster.nodes if ctx.includes(node.name)]
-    for finding in drop_unmeasured(ctx.query(ServerPorts).blocked(sources), leave_unchecked):
+    findings = ctx.query(ServerPorts).blocked(sources, is_quick=True)
+    for finding in drop_unmeasured(findings, leave_unchecked):
         yield Finding(finding, code="H35.port-blocked", level=Level.WARN, urgency=Urgency.AT_RISK)

@@ -14,12 +14,16 @@ _OBSTACLES = {
     Question.OUTAGE: "The cluster has too few servers to keep its API.",
     Question.API: "No other API server is ready.",
     Question.VIP: "No other server runs keepalived.",
+    Question.DATASTORE: "A server's next start would reset etcd or change its datastore.",
     Question.CONFIGURATION: "RKE2 would not start with the settings on disk.",
     Question.PREREQUISITES: "The host lacks something that RKE2 needs to start.",
     Question.REJOIN: "The node's token or password would be rejected.",
     Question.SAME_VERSION: "A start would change RKE2's version.",
     Question.VOLUMES: "A Longhorn volume is degraded.",
     Question.PORTS: "New connections to a server's port 2379, 2380, 6443 or 9345 fail.",
+    Question.OTHER_AGENTS: "Another agent is already down or cordoned.",
+    Question.LAST_AGENT: "The same, and the target is the last Ready, schedulable agent.",
+    Question.MOUNTS: "`rke2-killall.sh` would unmount a pod's volume.",
 }
 _PAGE = """\
 <!-- `make docs` generates this page with docs/scripts/obstacle_list.py. -->
@@ -27,12 +31,16 @@ _PAGE = """\
 # Before a node goes down
 
 Drills, rolls and restores first measure whether the cluster can spare a node, and whether that \
-node would return. An undo never waits for this measurement.
+node would return. A warning is printed before its command is sent.
 
 {table}
-- A drill that only drains a node checks only the volumes.
+- A drain is checked only for Longhorn and the other agents. Its target is the node that its \
+command names. W-1 and W-2 have their own rules about the other agents.
+- A restart in `undo_command` is checked before the fault, and only for etcd's other members and \
+the node's next start. The undo itself never waits.
 - A plain drill is a test of yours that sends its own commands. It is refused for etcd's quorum \
-only if another member was already down.
+only if another member was already down, and for the datastore only on a healthy server that it \
+has not stopped yet. Differing addresses of a datastore only warn.
 - An upgrade may change the version, and a replaced host has gates of its own for its first start.
 - `restore` compares the version with its snapshot, and corrects the servers' tokens itself.
 
@@ -61,7 +69,7 @@ def render() -> str:
         (
             _OBSTACLES[question],
             *(POLICIES[caller][question] for caller in Caller),
-            f"`{question}`" if question in ACCEPTABLE else "no",
+            f"`{question.reported_as}`" if question.reported_as in ACCEPTABLE else "no",
         )
         for question in Question
     ]

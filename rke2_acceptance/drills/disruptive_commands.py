@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rke2_acceptance.cluster.inventory.cluster import Node
+
 
 class CommandEffect(Enum):
     """What a command does to RKE2 or to its node."""
@@ -89,6 +91,7 @@ _HERE_DOCUMENT_PATTERN: Final = re.compile(
     r"""<<-?\s*['"]?(?P<end>\w+)['"]?(?P<rest>[^\n]*)\n(?P<body>.*?)\n\t*(?P=end)$""",
     re.DOTALL | re.MULTILINE,
 )
+_DRAIN_ARGUMENTS_PATTERN: Final = re.compile(r"kubectl\b[^;&|#\n]*?\sdrain\s([^;&|#\n]*)")
 _RKE2_PROCESS_PATTERN: Final = re.compile(r"\brke2(?:-server|-agent)?(?![\w/-])")
 
 
@@ -116,6 +119,16 @@ def list_root_effects(
     script = _RootScript(command, units, stdin, found, is_root=is_root)
     script.collect(script.find_effects())
     return found
+
+
+def list_drained_nodes(script: str, nodes: Sequence[Node]) -> list[Node]:
+    """Return the nodes that `kubectl drain` names in a script, directly or through a variable."""
+    arguments = " ".join(_DRAIN_ARGUMENTS_PATTERN.findall(script.replace("\\\n", "")))
+    texts = [arguments]
+    for variable in re.findall(r"\$\{?(\w+)", arguments):
+        texts += re.findall(rf"\b{variable}(?:=| in )([^;&|\n]*)", script)
+    words = re.findall(r"[\w.-]+", " ".join(texts))
+    return [node for node in nodes if node.name in words]
 
 
 def only_starts_rke2(command: str) -> bool:

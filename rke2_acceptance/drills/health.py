@@ -32,6 +32,14 @@ class DisruptionKind(Enum):
     REBOOT = auto()
     RESET = auto()
     """All servers are stopped, and etcd is reset to one member."""
+    RESTART_IN_UNDO = auto()
+    """The fault leaves RKE2 running, but its undo restarts it."""
+    REBOOT_IN_UNDO = auto()
+
+    @property
+    def is_in_undo(self) -> bool:
+        """Return whether the node goes down in a drill's undo, and not in its fault."""
+        return self in {DisruptionKind.RESTART_IN_UNDO, DisruptionKind.REBOOT_IN_UNDO}
 
 
 class _Context(Protocol):

@@ -79,6 +79,7 @@ class ReadOnlyContext:
         awaited_earlier: By node name, the healthy parts before an earlier attempt at this drill
             from which the cluster did not recover.
         baseline: The parts of each node that must be healthy again after the current fault.
+        has_custom_drill: Whether the drill is a `CommandDrill` or a user's own subclass of `Drill`.
         interrupt_message: Describes what Ctrl-C would do at this moment.
     """
 
@@ -106,6 +107,7 @@ class ReadOnlyContext:
     accepted: Mapping[str, str] | None = field(default=None, kw_only=True)
     awaited_earlier: Mapping[str, frozenset[str]] = field(default_factory=dict, kw_only=True)
     baseline: Baseline = field(default_factory=dict, init=False)
+    has_custom_drill: bool = field(default=False, init=False)
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _recovery_deadline: Deadline | None = None
@@ -177,7 +179,8 @@ class ReadOnlyContext:
         # A plan cannot know which results the measurement has left in the cache.
         self.clear_cache()
         if findings:
-            raise DrillRefusedError(format_findings(findings, "the drill is refused"))
+            reason = ", because its undo would restart RKE2" if kind.is_in_undo else ""
+            raise DrillRefusedError(format_findings(findings, f"the drill is refused{reason}"))
 
     def require_safe_killall(self, node: Node, command: str) -> None:
         """Check that a command does not run an `rke2-killall.sh` that could delete RKE2's data.

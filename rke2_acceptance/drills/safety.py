@@ -10,7 +10,11 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.inventory.drill_targets import find_reason_not_to_stop
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.drills.disruptive_commands import CommandEffect, list_effects
+from rke2_acceptance.drills.disruptive_commands import (
+    CommandEffect,
+    list_drained_nodes,
+    list_effects,
+)
 from rke2_acceptance.drills.health import DisruptionKind
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.step import Step, StepMode
@@ -18,8 +22,9 @@ from rke2_acceptance.drills.step import Step, StepMode
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
-    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.drills.undo import Undo
 
 DISRUPTION_KINDS: Final = {
     CommandEffect.STOP: DisruptionKind.STOP,
@@ -44,14 +49,32 @@ def find_disruption_kinds(command: str, node: Node) -> list[DisruptionKind]:
     return list(dict.fromkeys(kinds))
 
 
-def find_disruptions(steps: Sequence[Step], target: Node) -> Iterator[tuple[Node, DisruptionKind]]:
+def find_disruptions(
+    steps: Sequence[Step], target: Node, cluster: Cluster
+) -> Iterator[tuple[Node, DisruptionKind]]:
     """Yield the nodes that the steps of a drill take down, and how they do so."""
     for step in steps:
         if step.mode is StepMode.DISCONNECTING:
             yield step.node, DisruptionKind.REBOOT
         for kind in find_disruption_kinds(step.argv, step.node):
-            # kubectl usually runs on another node than the one that it drains.
-            yield target if kind is DisruptionKind.DRAIN else step.node, kind
+            if kind is DisruptionKind.DRAIN:
+                for node in list_drained_nodes(step.argv, cluster.nodes) or [target]:
+                    yield node, kind
+            else:
+                yield step.node, kind
+
+
+def find_undo_disruptions(
+    undo: Undo, fault: Sequence[tuple[Node, DisruptionKind]]
+) -> list[tuple[Node, DisruptionKind]]:
+    """Return how the undo takes its node down, unless the checks for the fault cover that."""
+    undo_kinds = set(find_disruption_kinds(undo.command, undo.node)) - {DisruptionKind.DRAIN}
+    fault_kinds = {kind for node, kind in fault if node == undo.node} - {DisruptionKind.DRAIN}
+    if DisruptionKind.REBOOT in undo_kinds - fault_kinds:
+        return [(undo.node, DisruptionKind.REBOOT_IN_UNDO)]
+    if undo_kinds and not fault_kinds:
+        return [(undo.node, DisruptionKind.RESTART_IN_UNDO)]
+    return []
 
 
 def require_safe_disruptions(
@@ -67,7 +90,8 @@ def require_safe_disruptions(
         is_covered = kind is DisruptionKind.STOP and (node, DisruptionKind.KILLALL) in planned
         if is_covered or (node, kind) in already_measured:
             continue
+        is_stopped_by_fault = kind is not DisruptionKind.DRAIN and not kind.is_in_undo
         # A plan's placeholder is not in the inventory, and is only chosen in the real run.
-        if node in cluster.control_planes and kind is not DisruptionKind.DRAIN:
+        if node in cluster.control_planes and is_stopped_by_fault:
             refuse_if(find_reason_not_to_stop(node, cluster))
         context.require_may_go_down([node], kind)

@@ -30,7 +30,15 @@ from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.components.nodes.start_rules.each_node import list_findings
 from rke2_acceptance.components.nodes.startup import build_startup_request
 from rke2_acceptance.drills.health import DisruptionKind
-from rke2_acceptance.operations.disruption import access, control_plane, settings, startup, volumes
+from rke2_acceptance.drills.step import build_display_fields
+from rke2_acceptance.operations.disruption import (
+    access,
+    agents,
+    control_plane,
+    settings,
+    startup,
+    volumes,
+)
 from rke2_acceptance.operations.disruption.acceptances import find_acceptance, offer_acceptance
 from rke2_acceptance.operations.disruption.model import Disruption, Question
 from rke2_acceptance.operations.disruption.policy import (
@@ -71,12 +79,16 @@ _CHECKS: Final[dict[Question, Callable[[Context, Disruption], Query[Findings]]]]
     Question.OUTAGE: control_plane.check_no_outage,
     Question.API: control_plane.check_other_api_server,
     Question.VIP: control_plane.check_other_vip_holder,
+    Question.DATASTORE: settings.check_datastore,
     Question.CONFIGURATION: settings.check_configuration,
     Question.PREREQUISITES: startup.check_prerequisites,
     Question.REJOIN: startup.check_rejoin,
     Question.SAME_VERSION: startup.check_same_version,
     Question.VOLUMES: volumes.check_longhorn_volumes,
     Question.PORTS: access.check_ports,
+    Question.OTHER_AGENTS: agents.check_other_agents,
+    Question.LAST_AGENT: agents.check_not_last_agent,
+    Question.MOUNTS: volumes.check_mounted_volumes,
 }
 
 
@@ -137,6 +149,8 @@ def assess(
         disruption, has_kubeconfig=KUBECONFIG_INVENTORY_KEY not in cluster.operations
     )
     assessment = Assessment()
+    # The findings about the datastore are among those about the configuration too.
+    reported: dict[Question, list[Finding]] = {}
     for question, response in policy.items():
         if response is Response.NOT_APPLICABLE or not applies(question, disruption, cluster):
             continue
@@ -146,19 +160,22 @@ def assess(
             for node in disruption.nodes:
                 run_query(client, startup.plan_default_reads(ctx, node))
         needs_answer = response is Response.REFUSED and question in MUST_BE_ANSWERED
-        is_acceptable = accepted is not None and question in ACCEPTABLE
+        name = question.reported_as
+        is_acceptable = accepted is not None and name in ACCEPTABLE
         refusals = []
-        for finding in list_findings(result):
-            reason = find_acceptance(accepted or {}, [question], finding.where.split(", "))
+        earlier = reported.get(name, [])
+        reported[name] = [finding for finding in list_findings(result) if finding not in earlier]
+        for finding in reported[name]:
+            reason = find_acceptance(accepted or {}, [name], finding.where.split(", "))
             if finding.level is Level.UNKNOWN and not needs_answer:
-                assessment.notes.append(_format_note(f"not checked ({question})", finding))
+                assessment.notes.append(_format_note(f"not checked ({name})", finding))
             elif finding.level is Level.WARN:
-                assessment.warnings.append((question, finding))
+                assessment.warnings.append((name, finding))
             elif is_acceptable and reason:
-                assessment.notes.append(_format_note(f"accepted ({question}: {reason})", finding))
+                assessment.notes.append(_format_note(f"accepted ({name}: {reason})", finding))
             else:
                 refusals.append(
-                    offer_acceptance(finding, question, "run") if is_acceptable else finding
+                    offer_acceptance(finding, name, "run") if is_acceptable else finding
                 )
         if refusals:
             assessment.refusals[question] = tuple(refusals)
@@ -175,12 +192,14 @@ def check_for_drill(
 ) -> Findings:
     """Return the obstacles that refuse a drill, and show and log everything else that was found."""
     disruption = Disruption(nodes, kind, list_hosts_behind=context.list_hosts_behind)
-    policy = POLICIES[Caller.RESTORE_DRILL if kind is DisruptionKind.RESET else Caller.DRILL]
+    caller = Caller.COMMAND_DRILL if context.has_custom_drill else Caller.DRILL
+    policy = POLICIES[Caller.RESTORE_DRILL if kind is DisruptionKind.RESET else caller]
     assessment = assess(context.cluster, context.client, disruption, policy, context.accepted)
     warnings = [
         _format_note(f"warning ({question})", finding) for question, finding in assessment.warnings
     ]
     for note in dict.fromkeys([*warnings, *assessment.notes]):
-        context.log("check before the disruption", state="done", why=note)
+        display_fields = build_display_fields(note, "NOTE") if note in warnings else {}
+        context.log("check before the disruption", state="done", why=note, **display_fields)
         context.add_note(f"{context.gate}: {note}")
     return combine_findings(chain.from_iterable(assessment.refusals.values()), ())

@@ -27,12 +27,21 @@ class Question(StrEnum):
     OUTAGE = "next.outage"
     API = "next.api"
     VIP = "next.vip"
+    DATASTORE = "the datastore"
     CONFIGURATION = "next.configuration"
     PREREQUISITES = "next.prerequisites"
     REJOIN = "next.rejoin"
     SAME_VERSION = "next.same-version"
     VOLUMES = "next.volumes"
     PORTS = "the servers' ports"
+    OTHER_AGENTS = "the other agents"
+    LAST_AGENT = "next.nodes"
+    MOUNTS = "mounted volumes"
+
+    @property
+    def reported_as(self) -> Question:
+        """Return the question whose id stands for this one in messages and in `--accept`."""
+        return Question.CONFIGURATION if self is Question.DATASTORE else self
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +93,7 @@ class Disruption:
     @property
     def will_reboot(self) -> bool:
         """Return whether the hosts go down, and not only RKE2."""
-        return self.kind is DisruptionKind.REBOOT
+        return self.kind in {DisruptionKind.REBOOT, DisruptionKind.REBOOT_IN_UNDO}
 
     def check_each_node(
         self, check: Callable[[Node], Generator[Any, Any, None]]

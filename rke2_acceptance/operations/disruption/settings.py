@@ -17,6 +17,7 @@ from rke2_acceptance.components.nodes.setting_keys import (
 )
 from rke2_acceptance.components.nodes.setting_values import reduce_settings
 from rke2_acceptance.components.nodes.start_rules.identity import (
+    check_datastore_kind,
     check_identity,
 )
 from rke2_acceptance.components.nodes.start_rules.server_url import check_server_url, split_url
@@ -27,6 +28,7 @@ from rke2_acceptance.components.nodes.start_rules.settings_on_disk import (
 from rke2_acceptance.components.nodes.start_rules.shared_settings import (
     ServerSettings,
 )
+from rke2_acceptance.components.nodes.start_rules.values import check_no_pending_reset
 from rke2_acceptance.components.nodes.startup import (
     Startup,
     StartupSettings,
@@ -43,6 +45,29 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.operations.disruption.model import Disruption
+
+
+def check_datastore(ctx: Context, disruption: Disruption) -> Query[Findings]:
+    """Return those findings of `check_configuration` with which a start would lose data."""
+    return disruption.check_each_node(partial(_check_node_datastore, ctx, disruption))
+
+
+def _check_node_datastore(
+    ctx: Context, disruption: Disruption, node: Node
+) -> Generator[Any, Any, None]:
+    """Yield a finding if the server's next start would reset etcd or change its datastore."""
+    try:
+        startup: StartupSettings = yield from ctx.query(Startup).settings.subquery(node)
+    except InvalidFileError:
+        # RKE2 would not start at all, which `check_configuration` reports.
+        return
+    yield from check_no_pending_reset(startup)
+    has_endpoint = bool(get_value(startup.values, "datastore-endpoint"))
+    needs_endpoint = not ctx.cluster.etcd_nodes
+    # The drill may have taken the API down, so it is only asked to confirm a change.
+    if has_endpoint != needs_endpoint:
+        registered = yield or_unknown(read_registered_nodes(ctx, disruption))
+        yield from check_datastore_kind(startup, get_running_settings(registered, node))
 
 
 def check_configuration(ctx: Context, disruption: Disruption) -> Query[Findings]:

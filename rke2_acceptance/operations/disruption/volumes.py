@@ -1,4 +1,4 @@
-"""Checks that no replicated volume depends on a node that is about to go down."""
+"""Checks that no volume depends on a node that is about to go down."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.kube.objects import build_list_request
 from rke2_acceptance.cluster.queries.requests import (
     HttpResponse,
 )
+from rke2_acceptance.components.control_plane.outage import Mounts, check_no_volumes_mounted
 from rke2_acceptance.operations.disruption.api_reads import read_api
 
 if TYPE_CHECKING:
@@ -24,6 +25,16 @@ if TYPE_CHECKING:
         Query,
     )
     from rke2_acceptance.operations.disruption.model import Disruption
+
+
+def check_mounted_volumes(ctx: Context, disruption: Disruption) -> Query[Findings]:
+    """Return a finding for each node on which `rke2-killall.sh` would unmount a pod's volume."""
+    mount_tables = yield [ctx.query(Mounts).for_node.subquery(node) for node in disruption.nodes]
+    return tuple(
+        Finding(finding).copy_with(observed="rke2-killall.sh would unmount volumes that pods use")
+        for mounts in mount_tables
+        for finding in check_no_volumes_mounted(mounts)
+    )
 
 
 def check_longhorn_volumes(ctx: Context, disruption: Disruption) -> Query[Findings]:

@@ -12,6 +12,7 @@ import threading
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.cluster.queries.milestones import FAULT_CONFIRMED, LOCKING
 from rke2_acceptance.cluster.queries.query import BoundQueryMethod
@@ -22,9 +23,16 @@ from rke2_acceptance.cluster.queries.requests import (
     KubeGet,
     format_kube_request,
 )
-from rke2_acceptance.drills.disruptive_commands import CommandEffect, list_effects, only_starts_rke2
+from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.drills.disruptive_commands import (
+    CommandEffect,
+    list_drained_nodes,
+    list_effects,
+    only_starts_rke2,
+)
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import run_drill
+from rke2_acceptance.records.applylog.redaction.redact import redact
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,6 +43,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.changes.server_guard import ServerGuard
     from rke2_acceptance.session.own_gates.lab_log import LabLog
 
+_MAX_COMMAND_LENGTH: Final = 300
 _LIBRARIES: Final = frozenset({__name__.partition(".")[0], "testinfra"})
 _HOST_MODULES: Final = ("testinfra.", "rke2_acceptance.cluster.transport.host")
 _FUNCTIONS_THAT_RUN_ANYTHING: Final = frozenset(
@@ -71,6 +80,7 @@ class DrillActivity:
             `read_stdout`, outside `run_drill`.
         own_change: Describes the first thing that it sent outside `run_drill` and that may have
             changed something. It is empty if there is none.
+        withheld: A finding for each command of its teardown that was refused.
     """
 
     is_repeat: bool
@@ -81,6 +91,7 @@ class DrillActivity:
     has_confirmed_fault: bool = False
     has_sent_change: bool = False
     own_change: str = ""
+    withheld: list[Finding] = field(default_factory=list)
     _guard_lock: threading.Lock = field(default_factory=threading.Lock)
 
     @property
@@ -91,7 +102,7 @@ class DrillActivity:
     @property
     def may_have_left_changes(self) -> bool:
         """Return whether a change of this attempt, or of an earlier one, may remain."""
-        return self.is_repeat or bool(self.own_change) or self.awaits_recovery
+        return self.is_repeat or bool(self.own_change or self.withheld) or self.awaits_recovery
 
     def record_step(self, title: str) -> None:
         """Record a step that is being logged. Taking the lock does not count."""
@@ -126,13 +137,20 @@ class DrillActivity:
         """Pass the commands that affect RKE2 or its node to the guard, and remember a refusal."""
         nodes = {node.name: node for node in self.guard.cluster.nodes}
         effects: dict[Node, list[CommandEffect]] = {}
+        commands: dict[str, str] = {}
         for request in requests:
             if isinstance(request, HostCommand) and (node := nodes.get(request.host)):
                 # The suite's own scripts define functions that they do not call.
                 stdin = request.stdin if request.is_from_test else None
                 script = (stdin or b"").decode(errors="replace")
                 for effect in list_effects(request.command, [get_rke2_unit_name(node)], script):
-                    effects.setdefault(node, []).append(effect)
+                    commands[node.name] = request.command
+                    targets = [node]
+                    if effect is CommandEffect.DRAIN:
+                        text = f"{request.command}\n{script}"
+                        targets = list_drained_nodes(text, self.guard.cluster.nodes) or targets
+                    for target in targets:
+                        effects.setdefault(target, []).append(effect)
         if not effects:
             return
         try:
@@ -140,7 +158,12 @@ class DrillActivity:
                 self.guard.admit_commands(effects)
         except DrillRefusedError as refusal:
             self.refusal = self.refusal or refusal
-            raise
+            if not self.guard.is_in_teardown:
+                raise
+            findings = [_describe_withheld(host, command) for host, command in commands.items()]
+            self.withheld += findings
+            findings += split_into_findings(refusal)
+            raise DrillRefusedError(format_findings(findings)) from None
 
     def _starts_running_server(self, request: Request) -> bool:
         """Return whether the request changes nothing, like the undo of a refused stop."""
@@ -148,6 +171,12 @@ class DrillActivity:
             return False
         running = filter(self.guard.is_running, self.guard.cluster.control_planes)
         return any(node.name == request.host for node in running)
+
+
+def _describe_withheld(host: str, command: str) -> Finding:
+    """Return the finding about a command of a teardown that was refused."""
+    shown = sanitize(redact(command), _MAX_COMMAND_LENGTH)
+    return Finding(f"the teardown's command `{shown}` was not sent", where=host)
 
 
 def _describe_change(request: Request) -> str:

@@ -251,10 +251,20 @@ class DrillManager:
 
     def get_server_guard(self, gate_id: str) -> ServerGuard:
         """Return the guard of a user's drill, which all of its hosts and parameters share."""
-        guard = ServerGuard(self.run.cluster, self.run.client, self.run.add_note)
+        guard = ServerGuard(
+            self.run.cluster,
+            self.run.client,
+            self.run.add_note,
+            accepted=self.accepted,
+            show_warning=self._show_warning,
+        )
         if previous := next(reversed(self._server_guards.values()), None):
             guard.take_over(previous)
         return self._server_guards.setdefault(gate_id.partition("[")[0], guard)
+
+    def _show_warning(self, warning: str) -> None:
+        """Print a warning at once, because the command that it is about is sent next."""
+        self.run.live.print_notice(f"warning: {warning}")
 
     def _require_no_open_roll(self) -> None:
         """Raise `NotRunError` if an upgrade or maintenance may be taking a node down too."""

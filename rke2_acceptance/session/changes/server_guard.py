@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import (
@@ -31,6 +32,7 @@ from rke2_acceptance.drills.disruptive_commands import STOPPING_EFFECTS, Command
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.node_return import (
     ETCD,
+    RKE2,
     SERVICES,
     Baseline,
     NodeState,
@@ -79,10 +81,11 @@ class ServerGuard:
     Attributes:
         warnings: The warnings about the current host's test.
         is_repeat: Whether the current host's test repeats one that has left the latch.
-        may_be_undoing: Whether the test has stopped a server or is in its teardown. A stop may then
-            be a part of its undo, so only an unsafe killall script is refused.
+        is_in_teardown: Whether the test's fixtures are being torn down.
         awaited: By node name, the parts that the log shows as taken down and not yet returned.
         log: Writes a change of `awaited` to the log.
+        accepted: The reasons that `--accept` gives for obstacles.
+        show_warning: Prints a warning before the command that it is about is sent.
     """
 
     cluster: Cluster
@@ -90,9 +93,13 @@ class ServerGuard:
     add_note: Callable[[str], object]
     warnings: list[str] = field(default_factory=list)
     is_repeat: bool = False
-    may_be_undoing: bool = False
+    is_in_teardown: bool = False
     awaited: dict[str, frozenset[str]] = field(default_factory=dict)
     log: Callable[..., object] = field(default=lambda **_fields: None)
+    accepted: Mapping[str, str] = field(default_factory=dict)
+    show_warning: Callable[[str], object] = field(default=lambda _warning: None)
+    _taken_down: set[Node] = field(default_factory=set)
+    _refused: set[Node] = field(default_factory=set)
     _unhealthy: dict[Node, NodeState] = field(default_factory=dict)
     _healthy: Baseline = field(default_factory=dict)
     _registered: set[Node] = field(default_factory=set)
@@ -117,7 +124,9 @@ class ServerGuard:
     def measure_before_test(self) -> None:
         """Record which servers are healthy, and which of etcd's members are up."""
         self.warnings = []
-        self.may_be_undoing = False
+        self.is_in_teardown = False
+        self._taken_down = set()
+        self._refused = set()
         self._old_boot_ids = {}
         self._started = set()
         self._unhealthy = {}
@@ -170,14 +179,17 @@ class ServerGuard:
         Raises:
             DrillRefusedError: None of the commands may be sent.
         """
-        servers = [node for node in effects if node in self.cluster.control_planes]
-        stopping = [node for node in servers if STOPPING_EFFECTS.intersection(effects[node])]
-        if stopping and not self.may_be_undoing:
-            self._require_quorum_survives(stopping)
-        for node, node_effects in effects.items():
-            self._check_obstacles(node, node_effects)
-        self.may_be_undoing |= bool(stopping)
         going_down = [node for node in effects if STOPPING_EFFECTS.intersection(effects[node])]
+        servers = [node for node in going_down if node in self.cluster.control_planes]
+        try:
+            if not all(map(self._may_be_undoing, servers)):
+                self._require_quorum_survives(servers)
+            for node, node_effects in effects.items():
+                self._check_obstacles(node, node_effects)
+        except DrillRefusedError:
+            self._refused.update(going_down)
+            raise
+        self._taken_down.update(going_down)
         measured = self._healthy.keys() | self._unhealthy.keys()
         if agents := [node for node in going_down if node not in measured]:
             self._add_to_baseline(agents)
@@ -192,29 +204,53 @@ class ServerGuard:
             }
         )
 
+    def _may_be_undoing(self, node: Node) -> bool:
+        """Return whether a stop of this node may be a part of the test's undo."""
+        # A stop that was refused never happened, so there is nothing to undo.
+        if node in self._refused - self._taken_down:
+            return False
+        return self.is_in_teardown or not self._taken_down.isdisjoint(self.cluster.control_planes)
+
     def _check_obstacles(self, node: Node, effects: Sequence[CommandEffect]) -> None:
-        """Refuse an unsafe killall script, and warn about every other obstacle."""
+        """Refuse a command that could destroy data, and warn about every other obstacle."""
         # The start rules take time to import, and most runs take no node down.
         from rke2_acceptance.operations.disruption.assessment import assess
         from rke2_acceptance.operations.disruption.model import Disruption, Question
         from rke2_acceptance.operations.disruption.policy import POLICIES, Caller
 
         policy = POLICIES[Caller.PLAIN_DRILL]
-        if self.may_be_undoing:
-            policy = {Question.KILLALL: policy[Question.KILLALL]}
+        is_untouched = self.is_running(node) and node not in self._taken_down
+        if self._may_be_undoing(node):
+            questions = [Question.KILLALL, Question.MOUNTS]
+            if is_untouched:
+                questions.append(Question.DATASTORE)
+            policy = {question: policy[question] for question in questions}
         list_hosts_behind = self.client.bastion.list_hosts_behind
         for kind in dict.fromkeys(filter(None, map(DISRUPTION_KINDS.get, effects))):
             disruption = Disruption([node], kind, list_hosts_behind=list_hosts_behind)
-            assessment = assess(self.cluster, self.client, disruption, policy)
+            assessment = assess(self.cluster, self.client, disruption, policy, self.accepted)
             killall = assessment.refusals.get(Question.KILLALL, ())
             # Broken settings make the script's effect unknown, and a repair must still run.
             if unsafe := [finding for finding in killall if get_level(finding) is Level.FAIL]:
                 raise DrillRefusedError(format_findings(unsafe))
+            datastore = assessment.refusals.get(Question.DATASTORE)
+            # The test may have stopped the server with a script, which the guard does not see.
+            if datastore and is_untouched and RKE2 in self._read_states([node])[node].healthy_parts:
+                consequence = f"the command that stops {node.name} is refused"
+                raise DrillRefusedError(format_findings(datastore, consequence))
             for note in assessment.notes:
                 self.add_note(note)
-            self.warnings += (finding.copy_with(hint="") for _, finding in assessment.warnings)
-            for findings in assessment.refusals.values():
-                self.warnings += (Finding(finding).copy_with(hint="") for finding in findings)
+            for _, warning in assessment.warnings:
+                self._warn(warning)
+            for finding in chain.from_iterable(assessment.refusals.values()):
+                self._warn(Finding(finding))
+
+    def _warn(self, finding: Finding) -> None:
+        """Print a warning once, without its advice, and keep it for the test's record."""
+        warning = finding.copy_with(hint="")
+        if warning not in self.warnings:
+            self.warnings.append(warning)
+            self.show_warning(warning)
 
     def _require_quorum_survives(self, stopping: Sequence[Node]) -> None:
         """Refuse a stop that costs the quorum only because a member was already down."""

@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Fix,
+    format_findings,
+    split_into_findings,
+)
 from rke2_acceptance.cluster.queries.milestones import LOCKING, RUNNING_TEST, SETTLED
 from rke2_acceptance.cluster.transport.errors import do_nothing
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
@@ -25,7 +30,7 @@ from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.checks.observation import LATE_ERROR, has_asserted
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check
-from rke2_acceptance.session.outcomes import RunInterruptedError, SkippedError
+from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError, SkippedError
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.own_gates import inspection
 from rke2_acceptance.session.own_gates.unmarked_drills import UnmarkedDrillGuard
@@ -162,7 +167,7 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     if run is None:
         return (yield)
     if run.drill_activity:
-        run.drill_activity.guard.may_be_undoing = True
+        run.drill_activity.guard.is_in_teardown = True
     elif _UNMARKED_GUARD in item.stash:
         item.stash[_UNMARKED_GUARD].is_in_teardown = True
     else:
@@ -174,9 +179,19 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     finally:
         run.client.on_send = do_nothing
         activity = run.drill_activity
+        if activity and activity.withheld:
+            _report_withheld_commands(item.stash[_STARTED_DRILL], activity)
         # After a failed undo, `run_drill` has already waited in vain.
         if activity and not activity.awaits_recovery:
             _wait_for_servers(item, run, activity)
+
+
+def _report_withheld_commands(attempt: GateAttempt, activity: DrillActivity) -> None:
+    """Name the refused commands of a teardown on the card, even if a fixture caught the error."""
+    if attempt.not_run:
+        findings = [*split_into_findings(attempt.not_run.reason), *activity.withheld]
+        attempt.not_run = NotRunError(attempt.not_run.verdict, format_findings(findings))
+    attempt.errors.setdefault("teardown", InconclusiveError(format_findings(activity.withheld)))
 
 
 def _wait_for_servers(item: pytest.Item, run: Run, activity: DrillActivity) -> None:

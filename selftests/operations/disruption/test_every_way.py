@@ -48,6 +48,11 @@ def install_next_release(lab):
         install_rke2(lab.world, lab.world.hosts[name], "v1.37.0+rke2r1")
 
 
+def cordon_other_agents(lab, limit=None):
+    others = [agent.name for agent in lab.cluster.workers if agent.name != AGENT]
+    inject(", ".join(f"node-cordoned: {name}" for name in others[:limit]), lab)
+
+
 OBSTACLES = {
     Question.WAY_IN: (use_as_jump_hosts, "reaches other nodes through"),
     Question.KILLALL: (partial(inject, "old-killall, database-mounted"), "delete RKE2's data"),
@@ -64,6 +69,10 @@ OBSTACLES = {
         partial(inject, f"keepalived-stopped: {FIRST}, keepalived-stopped: {THIRD}"),
         "can take over the VIP",
     ),
+    Question.DATASTORE: (
+        lambda lab: add_settings(lab, SECOND, "cluster-reset: true"),
+        "would reset etcd",
+    ),
     Question.CONFIGURATION: (partial(configure, "node-name: other"), "register as another node"),
     Question.PREREQUISITES: (partial(configure, "resolv-conf: /etc/missing"), "/etc/missing"),
     Question.REJOIN: (partial(configure, "token: only-for-{}"), "token is not the cluster's"),
@@ -73,36 +82,62 @@ OBSTACLES = {
         partial(inject, f"port-closed: {{node: {FIRST}, port: 9345}}"),
         "listens on TCP 9345",
     ),
+    Question.OTHER_AGENTS: (
+        partial(cordon_other_agents, limit=1),
+        "already unavailable|been cordoned",
+    ),
+    Question.LAST_AGENT: (cordon_other_agents, "is the last agent|been cordoned"),
+    Question.MOUNTS: (
+        partial(inject, f"volume-mounted: {SECOND}, volume-mounted: {AGENT}"),
+        "would unmount volumes",
+    ),
 }
 """How each obstacle is caused, and a pattern for the message that names it."""
 
 # The letters are in the order of OBSTACLES, in groups: the way in and killall; the remaining
-# servers; the node's return; volumes and ports.
+# servers; the node's return; volumes and ports; the other agents and mounts.
 WAYS = {
-    "ControlPlaneOutage": ("-R RRRR RRRR RR", Caller.DRILL, ways.try_outage),
-    "WorkerDrain": ("-- ---- ---- R-", Caller.DRILL, ways.try_drain),
-    "WorkerReboot": ("R- ---- RRRR RR", Caller.DRILL, ways.try_reboot),
-    "RestoreDrill": ("-R ---- RRRR RR", Caller.RESTORE_DRILL, ways.try_restore_drill),
-    "restore": ("-- ---- RRR- -w", Caller.RESTORE, ways.try_restore),
-    "rollback": ("-R ---- RRR- -w", Caller.RESTORE, partial(ways.try_restore, is_rollback=True)),
+    "ControlPlaneOutage": ("-R RRRR RRRRR RR --R", Caller.DRILL, ways.try_outage),
+    "WorkerDrain": ("-- ---- ----- R- ---", Caller.DRILL, ways.try_drain),
+    "WorkerReboot": ("R- ---- -RRRR RR ---", Caller.DRILL, ways.try_reboot),
+    "RestoreDrill": ("-R ---- RRRRR RR --R", Caller.RESTORE_DRILL, ways.try_restore_drill),
+    "restore": ("-- ---- RRRR- -w ---", Caller.RESTORE, ways.try_restore),
+    "rollback": (
+        "-R ---- RRRR- -w ---",
+        Caller.RESTORE,
+        partial(ways.try_restore, is_rollback=True),
+    ),
+    "CommandDrill with a restart in its undo": (
+        "-- R--- RRRRR -- ---",
+        Caller.COMMAND_DRILL,
+        partial(ways.try_command_drill, "true", undo=ways.RESTART),
+    ),
 }
-for command, with_engine, plain in [
-    (ways.STOP, "-- RRRR RRRR RR", "-- Rwww wwww ww"),
-    (ways.KILLALL, "-R RRRR RRRR RR", "-R Rwww wwww ww"),
-    (ways.REBOOT, "R- RRRR RRRR RR", "w- Rwww wwww ww"),
-    (ways.DRAIN, "-- ---- ---- R-", "-- ---- ---- w-"),
+for command, target, with_engine, plain in [
+    (ways.STOP, SECOND, "-- RRRR RRRRR RR ---", "-- Rwww Rwwww ww ---"),
+    (ways.KILLALL, SECOND, "-R RRRR RRRRR RR --w", "-R Rwww Rwwww ww --w"),
+    (ways.REBOOT, SECOND, "R- RRRR RRRRR RR ---", "w- Rwww Rwwww ww ---"),
+    (ways.DRAIN, SECOND, "-- ---- ----- R- wR-", "-- ---- ----- w- ww-"),
+    (ways.KILLALL, AGENT, "-- ---- -RRRR RR wRw", "-- ---- -wwww ww www"),
 ]:
-    WAYS[f"CommandDrill {command}"] = (
+    WAYS[f"CommandDrill {command} on {target}"] = (
         with_engine,
-        Caller.DRILL,
-        partial(ways.try_command_drill, command),
+        Caller.COMMAND_DRILL,
+        partial(ways.try_command_drill, command, target=target),
     )
-    WAYS[f"plain {command}"] = (plain, Caller.PLAIN_DRILL, partial(ways.try_plain_drill, command))
+    WAYS[f"plain {command} on {target}"] = (
+        plain,
+        Caller.PLAIN_DRILL,
+        partial(ways.try_plain_drill, command, target=target),
+    )
 for kind in RollKind:
     # An upgrade changes the version, and a replaced host has the gates `next.join-*` instead.
-    exceptions = {RollKind.UPGRADE: "-- RRRR RRR- Rw", RollKind.REPLACE: "-- RRRR ---R R-"}
+    exceptions = {
+        RollKind.UPGRADE: "-- RRRR RRRR- Rw RR-",
+        RollKind.REPLACE: "-- RRRR ----R R- RR-",
+    }
     WAYS[kind] = (
-        exceptions.get(kind, "-- RRRR RRRR Rw"),
+        exceptions.get(kind, "-- RRRR RRRRR Rw RR-"),
         Caller.ROLL,
         partial(ways.try_roll, kind),
     )
@@ -124,7 +159,9 @@ def observe_response(name, lab, pattern):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("question", Question)
-def test_each_way_responds_to_the_obstacle_as_the_table_says(lab, question):
+def test_each_way_responds_to_the_obstacle_as_the_table_says(request, question):
+    needs_agents = question in {Question.OTHER_AGENTS, Question.LAST_AGENT}
+    lab = request.getfixturevalue("lab_with_agents" if needs_agents else "lab")
     cause_obstacle, pattern = OBSTACLES[question]
     cause_obstacle(lab)
     observed = {name: observe_response(name, lab, pattern) for name in WAYS}

@@ -1,22 +1,23 @@
 """Takes each way of disrupting a node up to its first change, on a lab in this process."""
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from types import SimpleNamespace
 from unittest.mock import MagicMock, patch
 
 from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.restore_drill.preflight import require_restore_preconditions
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.command_drill import CommandDrill
-from rke2_acceptance.drills.disruptive_commands import list_effects
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.changes.server_guard import ServerGuard
 from selftests.drills.refusals.harness import Hosts
@@ -24,6 +25,7 @@ from selftests.operations.restore.harness import AGENT, SECOND, LabClient
 from selftests.operations.rolls.harness import RollLab
 
 STOP = "systemctl stop rke2-server"
+RESTART = "systemctl restart rke2-server"
 KILLALL = "rke2-killall.sh"
 REBOOT = "systemctl reboot"
 DRAIN = f"kubectl drain {AGENT}"
@@ -75,7 +77,8 @@ def try_drill(lab, build_drill, target, accepted=None):
     drill.check_health = tuple
     drill.prepare = lambda: node
     drill.list_candidates = lambda: [node]
-    drill.undo = partial(drill.undo_by_starting, "rke2-server", node, 60)
+    if not isinstance(drill, CommandDrill):
+        drill.undo = partial(drill.undo_by_starting, "rke2-server", node, 60)
     if isinstance(drill, ControlPlaneOutage):
         drill.target = node
     try:
@@ -98,9 +101,10 @@ def try_reboot(lab):
     return try_drill(lab, partial(WorkerReboot, record=MagicMock()), AGENT)
 
 
-def try_command_drill(command, lab):
-    commands = {"fault_command": command, "undo_command": "true", "probe": "true"}
-    return try_drill(lab, partial(CommandDrill, node=lab.cluster.node(SECOND), **commands), SECOND)
+def try_command_drill(command, lab, *, target=SECOND, undo="true", accepted=None):
+    commands = {"fault_command": command, "undo_command": undo, "probe": "true"}
+    build_drill = partial(CommandDrill, node=lab.cluster.node(target), **commands)
+    return try_drill(lab, build_drill, target, accepted)
 
 
 def try_restore_drill(lab):
@@ -114,15 +118,23 @@ def try_restore_drill(lab):
     return outcome
 
 
-def try_plain_drill(command, lab):
-    outcome = Outcome()
-    guard = ServerGuard(lab.cluster, Client(lab), outcome.warnings.append)
+def start_plain_drill(lab, outcome, **options):
+    warn = outcome.warnings.append
+    guard = ServerGuard(lab.cluster, Client(lab), warn, show_warning=warn, **options)
     guard.measure_before_test()
+    return DrillActivity(False, guard, SimpleNamespace(exclude=nullcontext))
+
+
+def announce_command(activity, target, command):
+    activity.record_requests([HostCommand(target, command, 1.0)])
+
+
+def try_plain_drill(command, lab, *, target=SECOND, **options):
+    outcome = Outcome()
     try:
-        guard.admit_commands({lab.cluster.node(SECOND): list_effects(command)})
+        announce_command(start_plain_drill(lab, outcome, **options), target, command)
     except DrillRefusedError as refusal:
         outcome.refusals.append(str(refusal))
-    outcome.warnings += guard.warnings
     return outcome
 
 
@@ -132,9 +144,11 @@ def try_roll(kind, lab):
     rolls = RollLab(None, None, Client(lab))
     rolls.create_roll(kind)
     rolls.record(EventType.OPENED, facts={"versions": {SECOND: lab.cluster.versions["rke2"]}})
-    rolls.baseline = {"claims": {}}
+    rolls.baseline = {"claims": {}, "nodes": {}}
     with patch.object(Context, "warn", outcome.warnings.append):
         for question in Question:
+            if question is Question.LAST_AGENT and len(lab.cluster.workers) == 1:
+                continue
             limits = {"roll_recovery": 0.0, "roll_settle": 0.0}
             result = rolls.run_step("next", SECOND, gates=[question], limits=limits)
             outcome.refusals += result.failures.values()

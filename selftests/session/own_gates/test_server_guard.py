@@ -275,6 +275,31 @@ def test_a_refusal_counts_although_it_is_caught_and_leaves_no_latch(repository, 
     assert list(repository.verdicts.values()) == ["BLOCKED"] * 3
 
 
+STOP_IN_TEARDOWN = """
+phase("late", "A fixture stops the server too")
+
+@pytest.fixture
+def cleanup(host):
+    yield
+    host.run("sudo reboot")
+
+@pytest.mark.drill
+@gate("late.1", on="server-2")
+def test_restart(host, cleanup):
+    host.check_output("sudo systemctl restart rke2-server")
+"""
+
+
+@pytest.mark.thorough
+def test_the_card_names_the_command_that_a_teardown_could_not_send(repository):
+    repository.write(STOP_IN_TEARDOWN)
+    scenario = "name: faults\nfaults: [etcd-member-down: server-3]"
+    (repository.path / "faults.yaml").write_text(scenario)
+    output = repository.run("--gate=late.1", "--authorize=Ana", "--scenario=faults.yaml", status=1)
+    assert "UNDO NOT CONFIRMED" in output
+    assert "reboot` was not sent" in " ".join(output.split())
+
+
 TWO_HALVES = """
 phase("two", "A procedure in two halves")
 pytestmark = pytest.mark.drill

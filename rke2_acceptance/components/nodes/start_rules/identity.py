@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from functools import partial
 from ipaddress import ip_interface
 from typing import TYPE_CHECKING, Any, Final
 
@@ -88,13 +89,7 @@ def _check_settings(
 ) -> Iterator[Finding]:
     """Yield a finding for each pending change of a setting that identifies the node."""
     settings = startup.values
-
-    def refuse(key: str, consequence: str) -> Finding:
-        return Finding(
-            f"its `{key}` has changed since RKE2 started, so {consequence}",
-            hint=startup.advise(key, "undo that change"),
-        )
-
+    refuse = partial(_describe_change, startup)
     data_dirs = {get_value(values, "data-dir") or DATA_DIR for values in (settings, running)}
     if len({path.rstrip("/") for path in data_dirs}) > 1:
         yield refuse("data-dir", "it would start without its certificates and its data")
@@ -112,13 +107,25 @@ def _check_settings(
     for key in ("disable-etcd", "disable-apiserver"):
         if is_enabled(settings, key) != is_enabled(running, key):
             yield refuse(key, "it would come back with another role")
-    if bool(get_value(settings, "datastore-endpoint")) != bool(
-        get_value(running, "datastore-endpoint")
-    ):
-        yield refuse("datastore-endpoint", "it would come back without the cluster's data")
+    yield from check_datastore_kind(startup, running)
     addresses = {*map(str, (node.address, *node.ip_addresses)), *get_items(running, "node-ip")}
     if node.runs_etcd and not addresses.issuperset(get_items(settings, "node-ip")[:1]):
         yield refuse("node-ip", "etcd would not recognize it as its member")
+
+
+def _describe_change(startup: StartupSettings, key: str, consequence: str) -> Finding:
+    """Return the finding about a pending change that must be undone."""
+    return Finding(
+        f"its `{key}` has changed since RKE2 started, so {consequence}",
+        hint=startup.advise(key, "undo that change"),
+    )
+
+
+def check_datastore_kind(startup: StartupSettings, running: ConfigValues) -> Iterator[Finding]:
+    """Yield a finding if the server would switch between etcd and an external datastore."""
+    key = "datastore-endpoint"
+    if bool(get_value(startup.values, key)) != bool(get_value(running, key)):
+        yield _describe_change(startup, key, "it would come back without the cluster's data")
 
 
 def check_same_datastore(startup: StartupSettings, servers: ServerSettings) -> Iterator[Finding]:

@@ -131,14 +131,20 @@ def _check_labels(startup: StartupSettings) -> Iterator[Finding]:
                 yield _refuse(startup, key, observed, advice)
 
 
+def check_no_pending_reset(startup: StartupSettings) -> Iterator[Finding]:
+    """Yield a finding if the server's next start would reset etcd."""
+    if is_enabled(startup.values, "cluster-reset"):
+        observed = "is set, so its next start would reset etcd to this one member"
+        yield _refuse(startup, "cluster-reset", observed, "remove it")
+
+
 def _check_combinations(startup: StartupSettings) -> Iterator[Finding]:
     """Yield a finding for a leftover reset, and for settings that exclude each other."""
     settings = startup.values
     refuse = partial(_refuse, startup)
-    if is_enabled(settings, "cluster-reset"):
-        observed = "is set, so its next start would reset etcd to this one member"
-        yield refuse("cluster-reset", observed, "remove it")
-    elif get_value(settings, "cluster-reset-restore-path"):
+    yield from check_no_pending_reset(startup)
+    will_reset = is_enabled(settings, "cluster-reset")
+    if get_value(settings, "cluster-reset-restore-path") and not will_reset:
         observed = "is left over from a restore, and RKE2 refuses it without a reset"
         yield refuse("cluster-reset-restore-path", observed, "remove it")
     has_cis_profile = get_value(settings, "profile") == "cis"

@@ -97,7 +97,7 @@ class Limits(AddonLimits, ClusterLimits, NodeLimits, RollLimits):
     """
     clock_skew: float = 2.0
     """Suite: How far clocks may differ. Health fails if a node's clock is further from the
-    workstation's. A gate that compares times from such clocks is UNKNOWN.
+    workstation's. A gate that compares times from such clocks may be UNKNOWN.
     """
     parallel_commands: int = 8
     """Suite: How many commands on the bastion's connection, and how many API requests, run at once.

@@ -294,14 +294,6 @@ def _check_taken_before_start(
     taken = require_known(vm.detail).taken
     proxmox_clock, server_clock = require_known(vm.clock), require_known(server_start.clock)
     skew = abs(proxmox_clock.ahead - server_clock.ahead)
-    if skew - proxmox_clock.within - server_clock.within > limits.clock_skew:
-        message = (
-            f"the clocks of {vm.vm.proxmox_node} and {server_start.node} differ by {skew:.1f} s"
-        )
-        expected = f"the limit is {limits.clock_skew:g} s"
-        raise InconclusiveError(
-            Finding(message, expected=expected, hint=Diagnose("on both: chronyc tracking"))
-        )
     # On a rebuilt machine, the server's directory is newer than the cluster.
     creation_times = [
         created
@@ -310,7 +302,18 @@ def _check_taken_before_start(
     ]
     first = min(creation_times or [require_known(server_start.directory_created)])
     # The margin includes one extra second because both times are truncated to seconds.
-    lead_seconds, margin = (first - taken).total_seconds(), limits.clock_skew + 1
+    margin = limits.clock_skew + 1
+    lead_seconds = (first - taken).total_seconds()
+    uncertainty = proxmox_clock.within + server_clock.within
+    is_clearly_older = lead_seconds > margin + skew + uncertainty
+    if skew - uncertainty > limits.clock_skew and not is_clearly_older:
+        message = (
+            f"the clocks of {vm.vm.proxmox_node} and {server_start.node} differ by {skew:.1f} s"
+        )
+        expected = f"the limit is {limits.clock_skew:g} s"
+        raise InconclusiveError(
+            Finding(message, expected=expected, hint=Diagnose("on both: chronyc tracking"))
+        )
     start = f"rke2-server had started on {server_start.node} by {_format_time(first)}"
     details = [f"{vm} took it at {_format_time(taken)}", start]
     finding = partial(

@@ -124,9 +124,11 @@ def test_unknown_values_are_inconclusive(vm_snapshots, first):
     assert inconclusive_reason(vm_snapshots, first) == "no answer"
 
 
-def test_clock_skew_is_inconclusive():
+def test_clock_skew_is_inconclusive_unless_the_snapshot_is_clearly_older():
     ahead = LIMITS.clock_skew + 1
-    assert "differ by 3.0 s" in inconclusive_reason(vm(clock=Skew(ahead, 0.1)))
+    assert check_vm(vm(clock=Skew(ahead, 0.1))) == ""
+    assert "differ by 3.0 s" in inconclusive_reason(vm(-0.1, clock=Skew(ahead, 0.1)))
+    assert "differ by 7200.0 s" in inconclusive_reason(vm(clock=Skew(-7200.0, 0.1)))
     assert "differ by 3.0 s" in inconclusive_reason(vm(5, clock=Skew(-ahead, 0.1)))
     # Both clocks may be wrong, as long as they agree with each other.
     assert check_vm(vm(clock=Skew(90.0, 0.1)), first_start(clock=Skew(90.5, 0.1))) == ""

@@ -366,19 +366,19 @@ def list_last_sync_warnings(application: Application, cluster: Cluster) -> list[
     """Return the problems of a finished sync, provided that the cluster nevertheless matches Git.
 
     Argo CD starts no sync if nothing differs, so a failure stays on record after a Git revert.
+    A failure of the current commit is no warning, because Argo CD then stops healing drift.
     """
     findings = list(_check_last_sync(application, cluster))
     # Only a successful sync adds an entry to the history.
     if (
         not application.status.history
+        or application.has_failed_commit
         or not all(isinstance(finding, PermanentFinding) for finding in findings)
         or any(_check_spec_matches_inventory(application, cluster))
         or any(_check_synced_and_healthy(application))
     ):
         return []
     details = ["an earlier sync succeeded, and it is Synced and Healthy"]
-    if application.has_failed_commit:
-        details.append("Argo CD does not heal drift until a sync of this commit succeeds")
     return [
         finding.copy_with(details=(*finding.details, *details), level=Level.WARN)
         for finding in map(Finding, findings)

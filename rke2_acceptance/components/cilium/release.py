@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from functools import partial
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, collapse_addresses
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -440,7 +440,8 @@ def _check_pod_pool(config: Mapping[str, str], cluster: Cluster) -> Iterator[Fin
         return
     mask = config.get("cluster-pool-ipv4-mask-size", "")
     mask_size = int(mask) if re.fullmatch(r"[0-9]{1,2}", mask) else _DEFAULT_NODE_MASK_SIZE
-    ranges = sum(2 ** (mask_size - pool.prefixlen) for pool in pools if pool.prefixlen <= mask_size)
+    usable_pools = collapse_addresses(pool for pool in pools if pool.prefixlen <= mask_size)
+    ranges = sum(2 ** (mask_size - pool.prefixlen) for pool in usable_pools)
     if ranges < len(cluster.nodes):
         yield build_finding(
             expected=f"expected room for a /{mask_size} on each of {len(cluster.nodes)} nodes"

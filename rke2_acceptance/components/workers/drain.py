@@ -298,10 +298,14 @@ def _find_pod_controllers(
     """
     by_uid, owners, unknown = {controller.uid: controller for controller in controllers}, {}, []
     for pod in pods:
-        if (owner := pod.controller) is None or _is_task(pod):
+        # A Job's pods run to completion, so their number means nothing here.
+        if (owner := pod.controller) is None or owner.kind == "Job":
             continue
         # The pods that a connectivity test leaves behind serve nobody, and are tied to each other.
         if pod.namespace.startswith(CILIUM_TEST_NAMESPACE_PREFIX):
+            continue
+        if _is_task(pod):
+            unknown.append(_describe_irreplaceable_pod(pod, owner))
             continue
         parent = by_uid[owner.uid].controller if owner.uid in by_uid else None
         if parent and parent.kind == "Deployment":
@@ -315,6 +319,16 @@ def _find_pod_controllers(
             Finding(f"{owner_name} is gone, or its replicas cannot be counted", hint=hint)
         )
     return list(owners.values()), unknown
+
+
+def _describe_irreplaceable_pod(pod: Pod, owner: OwnerReference) -> Finding:
+    """Return the finding for a pod that runs only once, such as a virtual machine's."""
+    owner_name = sanitize(f"{owner.kind} {owner.name}", _MAX_TEXT_LENGTH)
+    return Finding(
+        f"{owner_name} may not replace {excerpt(str(pod))} after an eviction",
+        details=[f"its restartPolicy is {excerpt(pod.restart_policy)}, so its work may be lost"],
+        hint="wait until the pod has finished, or until its owner has moved it to another node",
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -258,7 +258,8 @@ def test_an_unsuccessful_or_incomplete_sync_fails(changes, message, is_permanent
 @pytest.mark.parametrize(
     "last_sync",
     [
-        {f"{LAST_SYNC}.phase": "Failed"},
+        # The commit that failed has been reverted.
+        {f"{LAST_SYNC}.phase": "Failed", f"{LAST_SYNC}.syncResult.revision": "0badc0d"},
         {f"{LAST_SYNC}.operation.sync.dryRun": True},
         {f"{LAST_SYNC}.syncResult.source": SOURCE | {"path": "old"}},
     ],
@@ -269,3 +270,11 @@ def test_a_finished_sync_only_warns_while_the_cluster_matches_git(last_sync):
     assert "an earlier sync succeeded" in warning
     for problem in TRANSIENT_PROBLEMS + PERMANENT_PROBLEMS:
         assert check_last_sync_succeeded(application(last_sync, problem), CLUSTER)
+
+
+@pytest.mark.parametrize("phase", ["Failed", "Error"])
+def test_a_failed_sync_of_the_current_commit_fails_although_nothing_differs(phase):
+    root = application({f"{LAST_SYNC}.phase": phase})
+    assert root.has_failed_commit
+    (finding,) = check_last_sync_succeeded(root, CLUSTER)
+    assert f"its last sync is {phase}" in finding

@@ -207,3 +207,13 @@ def test_the_ports_of_the_osds(rules, level, message):
     findings = check_osd_ports_forwarded(ruleset(*rules, more=[HARMLESS]), INTERFACES, CLUSTER)
     assert [finding.level for finding in findings] == ([level] if level else [])
     assert message in "".join(findings)
+
+
+@pytest.mark.parametrize(("outbound", "verdict"), [([PORTS, *OUT], "FAIL"), (OUT, "WARN")])
+def test_an_unclear_drop_in_another_chain_does_not_hide_closed_osd_ports(outbound, verdict):
+    flags = match({"payload": {"protocol": "tcp", "field": "flags"}}, ["fin", "syn"])
+    drop = {"rule": AT | {"chain": "ceph", "expr": [flags, {"drop": None}]}}
+    rules = ruleset([{"jump": {"target": "ceph"}}], GENERAL, outbound, BACK, more=[JUMP, drop])
+    arguments = (rules, INTERFACES, CLUSTER)
+    assert get_verdict_or_warning(lambda: check_ceph_traffic_forwarded(*arguments)) == "WARN"
+    assert get_verdict_or_warning(lambda: check_osd_ports_forwarded(*arguments)) == verdict

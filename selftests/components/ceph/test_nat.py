@@ -225,3 +225,8 @@ def test_the_roles_own_source_nat_must_exist_and_name_the_wan():
     assert check_with_standby(nat([WAN, MASQUERADE], [FROM_DOCKER, MASQUERADE])) == "FAIL"
     assert check_with_standby(nat(more=other_table(FROM_DOCKER, MASQUERADE))) == "FAIL"
     assert check_with_standby(nat(more=inward(FROM_WAN, TO_PORT))) == "FAIL"
+
+
+@pytest.mark.parametrize(("devices", "verdict"), [(["eth3"], "FAIL"), (["eth1", "eth3"], "PASS")])
+def test_nat_on_the_standby_uplink_alone_is_not_enough(devices, verdict):
+    assert check_with_standby(nat([match(OIFNAME, {"set": devices}), MASQUERADE])) == verdict

@@ -132,3 +132,8 @@ class TestWithoutDeployedRelease:
     def test_a_missing_daemonset_fails(self, world):
         world.daemonsets.clear()
         expect(world, "E.7", "FAIL", "no deployed release")
+
+
+def test_overlapping_pools_are_counted_once(world):
+    world.config["cluster-pool-ipv4-cidr"] = "10.64.0.0/22 10.64.2.0/23"
+    expect(world, "E.7", "FAIL", "expected room for a /24 on each of 6 nodes")

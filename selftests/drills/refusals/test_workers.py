@@ -531,7 +531,7 @@ class TestPodOfAnOperator:
         with pytest.raises(CheckFailedError, match=f"{kind} kube-system/db has 0 of 1 replicas"):
             self.drain_without_replacement(hosts)
 
-    def test_a_task_need_not_be_replaced(self, hosts):
+    def test_a_pod_that_runs_only_once_is_not_evicted(self, hosts):
         hosts.relay["spec"]["restartPolicy"] = "Never"
-        self.drain_without_replacement(hosts)
-        assert hosts.changes == WHOLE_DRAIN
+        drill = hosts.build_drill(WorkerDrain)
+        assert_not_started(hosts, drill, InconclusiveError, "db may not replace")

@@ -188,7 +188,9 @@ def _build_test_packets(
         )
 
 
-def evaluate_connection(ruleset: Ruleset, first: Packet) -> PacketVerdict:
+def evaluate_connection(
+    ruleset: Ruleset, first: Packet, *, skips_unclear_drops: bool = False
+) -> PacketVerdict:
     """Return whether the forward chains let a whole connection pass, by any rule or policy."""
     reply = Packet(
         first.destination,
@@ -198,8 +200,11 @@ def evaluate_connection(ruleset: Ruleset, first: Packet) -> PacketVerdict:
         first.port,
         is_reply=True,
     )
+    build_evaluator = partial(
+        _PacketEvaluator, needs_return_rule=False, skips_unclear_drops=skips_unclear_drops
+    )
     verdicts = {
-        _PacketEvaluator(packet, table, needs_return_rule=False).evaluate_chain(chain)[0]
+        build_evaluator(packet, table).evaluate_chain(chain)[0]
         for packet in (first, reply, first._replace(is_established=True))
         for table, chain in ruleset
         if chain.hook == "forward"
@@ -371,7 +376,8 @@ def check_nat_limited_to_wan(
             ):
                 unrelated.append(location)
                 continue
-        has_source_nat |= is_outbound
+        standby_only = _WanRuleAnalyzer(fields, wans[1:], table).classify_rule(rule, chain)
+        has_source_nat |= is_outbound and standby_only is not _WanOnly.YES
         if wan_only is _WanOnly.NO and kind != _UNKNOWN_IPTABLES_TARGET:
             condition = f"{'oifname' if is_outbound else 'iifname'} {excerpt(wans[0])}"
             detail = f"without {condition} it would hide the nodes from {cluster.network.ceph}"

@@ -77,12 +77,16 @@ def _find_problem(
     verdicts = {evaluate_connection(ruleset, packet) for packet in packets}
     if verdicts == {PacketVerdict.ACCEPTED}:
         return None
-    if PacketVerdict.UNKNOWN in verdicts:
-        return Level.WARN, "the OSD ports were not checked, because a rule cannot be evaluated"
     # A rule for only the OSDs' own addresses is enough, although it does not cover the network.
     to_hosts = (packet._replace(destination=host) for packet in packets for host in hosts)
-    if all(evaluate_connection(ruleset, packet) is PacketVerdict.DROPPED for packet in to_hosts):
+    # A drop rule that cannot be evaluated never opens a port that the other rules close.
+    if all(
+        evaluate_connection(ruleset, packet, skips_unclear_drops=True) is PacketVerdict.DROPPED
+        for packet in to_hosts
+    ):
         return Level.FAIL, "the gateway forwards no OSD port, so every volume would hang"
+    if PacketVerdict.UNKNOWN in verdicts:
+        return Level.WARN, "the OSD ports were not checked, because a rule cannot be evaluated"
     return Level.WARN, "the gateway forwards only some OSD ports, or only to some addresses"
 
 

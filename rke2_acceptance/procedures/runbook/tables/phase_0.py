@@ -14,6 +14,7 @@ from operator import attrgetter
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import deviations
 
 _SECTION = "0. Preconditions"
 
@@ -142,6 +143,7 @@ GATES: tuple[Gate, ...] = (
             "the suite inspects a Secret that it creates with a random value and then deletes; "
             "only the first bytes and the length of the value in etcd leave the host"
         ),
+        extra_demands=deviations.HASH_ANNOTATIONS,
     ),
     Gate(
         id="0.9",

@@ -2,6 +2,7 @@
 
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import deviations
 from rke2_acceptance.procedures.runbook.tables.phase_f import F1_GATES
 
 _F2_SECTION = "Phase F, F2"
@@ -32,6 +33,7 @@ GATES: tuple[Gate, ...] = (
             "completed rotation; the hash annotations are also counted, because `All hashes "
             "match` ignores a server that has none"
         ),
+        extra_demands=deviations.HASH_ANNOTATIONS,
     ),
     Gate(
         id="F2.pre",

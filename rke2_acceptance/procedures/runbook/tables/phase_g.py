@@ -2,6 +2,7 @@
 
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import deviations
 
 _SECTION = "Phase G, Argo CD"
 _PORT_FORWARD_DEVIATION = (
@@ -51,10 +52,7 @@ GATES: tuple[Gate, ...] = (
             "stage `reencrypt_finished` is accepted like `start`, because it remains after a "
             "completed rotation; the hash annotations are also counted"
         ),
-        extra_demands=(
-            "every server must have the hash annotation, because `All hashes match` skips a "
-            "server without it"
-        ),
+        extra_demands=deviations.HASH_ANNOTATIONS,
     ),
     Gate(
         id="G.4",
@@ -116,6 +114,10 @@ GATES: tuple[Gate, ...] = (
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="the sync did not succeed: read its message, correct Git, never the cluster",
         queries=("argocd.application",),
+        extra_demands=(
+            "The last sync of the current commit must not have failed, because Argo CD then stops "
+            "healing drift."
+        ),
     ),
     Gate(
         id="G.8",

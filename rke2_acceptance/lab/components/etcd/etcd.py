@@ -129,4 +129,7 @@ def build_etcd_cluster(seed: Seed, name: str, machines: tuple[Machine, ...]) -> 
         )
     members.sort(key=lambda member: member.id)
     term, revision = 2 + len(machines), 1200 * max(1, len(machines))
-    return EtcdCluster(seed.derive_integer("etcd", name), term, revision, members, key=name)
+    cluster_id = seed.derive_integer("etcd", name)
+    # The leader affects which server C.6 stops, so it must not depend on the seed.
+    leader = machines[0].name if machines else ""
+    return EtcdCluster(cluster_id, term, revision, members, key=name, leader_node=leader)

@@ -198,9 +198,11 @@ not_breaking:
     faults:
       [rke2-version, etcd-version, node-upgraded, removed-api-in-use, drain-forbidden]
   - reason: This is a setting of the lab or the inventory, or a building block of scenarios.
-    faults: [limit, pace, accepted, file-on-host]
+    faults:
+      [limit, pace, accepted, file-on-host, file-on-servers, config-on-servers, reviewed-file,
+       workload-absent, gateway-ruleset, no-rbd-host]
   - reason: This is a healthy variation, which only the gates of phase F can see.
-    faults: [checkout-behind, gateway-second-address]
+    faults: [checkout-behind, gateway-second-address, tofu-plan-guest-agent]
   - reason: This is a precondition of the bring-up, on the bastion or on Proxmox.
     faults:
       [ops-checkout, ops-hosts-json-missing, ops-tool-version, ops-kubeconfig-mode, left-in-tmp,
@@ -275,7 +277,7 @@ not_breaking:
   - reason: This is a harmless variation of a healthy cluster. An unlisted node gives a warning.
     faults:
       [login-prints, speaks-spanish, api-slow, decoy-address, keepalived-included, policies-late,
-       gitops-child-application,
+       gitops-child-application, config-short-token,
        csi-silent, gitops-manages, gitops-new-commit, volume-mounted, daemonset-pod-on-cp,
        unmanaged-pod, emptydir-pod, node-stranger, node-extra]
   - reason: >-

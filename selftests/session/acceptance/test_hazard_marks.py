@@ -29,11 +29,11 @@ def test_a_token_that_others_can_read_is_an_exposed_key(mode, is_tracked, is_exp
     assert (finding.shows == Cause.EXPOSED_KEY) is is_exposed
 
 
-@pytest.mark.parametrize(("mode", "is_exposed"), [("640", True), ("400", False)])
+@pytest.mark.parametrize(("mode", "is_exposed"), [("640", True), ("700", False)])
 def test_a_kubeconfig_that_others_can_read_is_an_exposed_key(mode, is_exposed):
     summary = bastion.KubeconfigSummary("https://10.72.0.20:6443", {}, mode)
-    findings = bastion._check_bastion_kubeconfig(summary, summary, load_inventory(Path(WETOPI)))
-    assert (findings[0].shows == Cause.EXPOSED_KEY) is is_exposed
+    [finding] = bastion._check_kubeconfig_copy(summary, load_inventory(Path(WETOPI)))
+    assert (finding.shows == Cause.EXPOSED_KEY) is is_exposed
 
 
 def test_a_worker_with_the_vip_is_a_duplicate_address():

@@ -483,3 +483,9 @@ def test_a_pod_that_the_drill_has_broken_fails_it_after_the_timer_is_removed(hos
     with pytest.raises(UndoFailedError, match=f"{TARGET} did not return.*it crashes"):
         run(StopService(context))
     assert hosts.changes == [*WHOLE_DRILL, "latch"]
+
+
+def test_missing_samples_do_not_hide_a_failed_check(drill):
+    drill.check_during_fault = lambda: ("a member is missing",)
+    with pytest.raises(CheckFailedError, match="a member is missing"):
+        run(drill, Monitor(f".{' ' * 100}."))

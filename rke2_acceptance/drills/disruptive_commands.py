@@ -5,6 +5,7 @@ Only the text is read, so a script on the host is not seen, and every branch cou
 
 from __future__ import annotations
 
+import getopt
 import re
 import shlex
 from enum import Enum, auto
@@ -64,6 +65,11 @@ _POWER_VERBS: Final = {
 _RUNLEVELS: Final = {"0": CommandEffect.POWER_OFF, "6": CommandEffect.REBOOT}
 _NO_ACTION_OPTIONS: Final = frozenset({"--help", "--version", "--dry-run", "--when=cancel"})
 _NO_SHUTDOWN_OPTIONS: Final = frozenset({"-c", "-k", "-w", "--wtmp-only", "--show"})
+_SUDO_SHORT_OPTIONS: Final = "ABbC:D:Eg:HiklNnPp:R:r:SsT:t:U:u:"
+_SUDO_LONG_OPTIONS: Final = (
+    *("askpass", "background", "list", "login", "non-interactive", "preserve-env", "set-home"),
+    *("shell", "stdin", "chdir=", "group=", "other-user=", "prompt=", "user="),
+)
 _SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh", "ksh", "su"})
 
 _PREFIX_PATTERN: Final = re.compile(
@@ -92,6 +98,7 @@ _HERE_DOCUMENT_PATTERN: Final = re.compile(
     re.DOTALL | re.MULTILINE,
 )
 _DRAIN_ARGUMENTS_PATTERN: Final = re.compile(r"kubectl\b[^;&|#\n]*?\sdrain\s([^;&|#\n]*)")
+_NULL_SIGNAL_PATTERN: Final = re.compile(r"(?:^| )(?:-|-[sn] ?|--signal[ =])0(?: |$)")
 _RKE2_PROCESS_PATTERN: Final = re.compile(r"\brke2(?:-server|-agent)?(?![\w/-])")
 
 
@@ -171,9 +178,12 @@ class _Script:
     def _read_command(self, words: list[str]) -> Iterator[CommandEffect | None]:
         """Yield the effects of one simple command."""
         while words and _PREFIX_PATTERN.fullmatch(words[0]):
-            if words[:2] in (["command", "-v"], ["command", "-V"], ["sudo", "-l"]):
+            if words[:2] in (["command", "-v"], ["command", "-V"]):
                 return
-            words = words[2 if words[0] in _PREFIXES_WITH_VALUE else 1 :]
+            if basename(words[0]) == "sudo":
+                _, words = _parse_sudo(words[1:])
+            else:
+                words = words[2 if words[0] in _PREFIXES_WITH_VALUE else 1 :]
         if not words:
             return
         program = basename(words[0])
@@ -218,7 +228,7 @@ class _Script:
         if arguments[:1] == ["-n"]:
             return
         for position, argument in enumerate(arguments[:-1]):
-            if re.fullmatch("-[a-z]*c[a-z]*", argument):
+            if re.fullmatch("-[a-z]*c[a-z]*|--command", argument):
                 script, *parameters = arguments[position + 1 :]
                 # A drill's step passes its command line as a parameter.
                 for text in (script, *(word for word in parameters if " " in word)):
@@ -259,7 +269,8 @@ class _Script:
             return CommandEffect.REBOOT if is_reboot else _POWER_VERBS[program]
         if program in {"init", "telinit"}:
             return _RUNLEVELS.get("".join(arguments))
-        if program in {"kill", "pkill", "killall"} and "-0" not in arguments:
+        is_null_signal = _NULL_SIGNAL_PATTERN.search(" ".join(arguments))
+        if program in {"kill", "pkill", "killall"} and not is_null_signal:
             # `kill` takes a process ID, which another part of the script has looked up.
             target = self._text if program == "kill" else " ".join(arguments)
             return CommandEffect.RESTART if _RKE2_PROCESS_PATTERN.search(target) else None
@@ -319,13 +330,30 @@ class _RootScript(_Script):
         return self._read_command(wrapped)
 
 
+def _parse_sudo(arguments: list[str]) -> tuple[str, list[str]]:
+    """Return the user and the command of sudo. With `--list`, it runs no command."""
+    try:
+        pairs, command = getopt.getopt(arguments, _SUDO_SHORT_OPTIONS, list(_SUDO_LONG_OPTIONS))
+    except getopt.GetoptError:
+        # An unknown option is assumed to take no value, and to leave the command as it is.
+        return "root", arguments
+    options = dict(pairs)
+    user = options.get("-u") or options.get("--user") or "root"
+    only_lists = "-l" in options or "--list" in options
+    return user, [] if only_lists else command
+
+
 def _find_target_user(words: list[str]) -> str | None:
     """Return the user to whom a command switches with sudo or the like, or None if it does not."""
     user = None
     switching_program = ""
     remaining = iter(words)
-    for word in remaining:
-        if basename(word) in {"sudo", "doas", "su", "runuser"}:
+    while (word := next(remaining, None)) is not None:
+        if basename(word) == "sudo":
+            switching_program = "sudo"
+            user, command = _parse_sudo(list(remaining))
+            remaining = iter(command)
+        elif basename(word) in {"doas", "su", "runuser"}:
             switching_program = basename(word)
             user = "root"
         elif not switching_program:
@@ -339,7 +367,7 @@ def _find_target_user(words: list[str]) -> str | None:
         elif switching_program in {"sudo", "doas"}:
             if not word.startswith("-"):
                 switching_program = ""
-        elif re.fullmatch("-[a-z]*[cs]", word):
+        elif re.fullmatch("-[a-z]*[cs]|--command|--shell", word):
             next(remaining, None)  # This is the command or the shell of su.
         elif not word.startswith("-"):
             return word

@@ -32,6 +32,7 @@ from rke2_acceptance.drills.disruptive_commands import STOPPING_EFFECTS, Command
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.node_return import (
     ETCD,
+    NODE_OBJECT,
     RKE2,
     SERVICES,
     Baseline,
@@ -43,7 +44,7 @@ from rke2_acceptance.drills.node_return import (
 from rke2_acceptance.drills.safety import DISRUPTION_KINDS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.polling import OnWait
@@ -83,6 +84,7 @@ class ServerGuard:
         is_repeat: Whether the current host's test repeats one that has left the latch.
         is_in_teardown: Whether the test's fixtures are being torn down.
         awaited: By node name, the parts that the log shows as taken down and not yet returned.
+        lost_earlier: The names of the nodes that did not return from the attempt being repeated.
         log: Writes a change of `awaited` to the log.
         accepted: The reasons that `--accept` gives for obstacles.
         show_warning: Prints a warning before the command that it is about is sent.
@@ -95,6 +97,7 @@ class ServerGuard:
     is_repeat: bool = False
     is_in_teardown: bool = False
     awaited: dict[str, frozenset[str]] = field(default_factory=dict)
+    lost_earlier: Collection[str] = ()
     log: Callable[..., object] = field(default=lambda **_fields: None)
     accepted: Mapping[str, str] = field(default_factory=dict)
     show_warning: Callable[[str], object] = field(default=lambda _warning: None)
@@ -104,6 +107,7 @@ class ServerGuard:
     _healthy: Baseline = field(default_factory=dict)
     _registered: set[Node] = field(default_factory=set)
     _started: set[Node] = field(default_factory=set)
+    _started_by_any_test: set[Node] = field(default_factory=set)
     _votes: dict[str, bool] = field(default_factory=dict)
     _stopped: set[Node] = field(default_factory=set)
     _stopped_earlier: set[Node] = field(default_factory=set)
@@ -136,6 +140,21 @@ class ServerGuard:
         self._add_to_baseline(self.cluster.control_planes)
         self._votes = Servers(self.cluster, self.client).votes()
 
+    def _expect_lost_nodes(self) -> None:
+        """Await what an earlier attempt has lost, even if its repeat finds nothing left to do."""
+        if not self._can_return_alone:
+            return
+        for node in self.cluster.nodes:
+            if node.name in self.lost_earlier and node.name in self.awaited:
+                self._expect(node, self.awaited[node.name])
+                if NODE_OBJECT in self.awaited[node.name]:
+                    self._registered.add(node)
+
+    @property
+    def _can_return_alone(self) -> bool:
+        """Return whether a node can return before other servers are started."""
+        return any(self._votes.values()) or len(self.cluster.etcd_nodes) <= 1
+
     def _add_to_baseline(self, nodes: Sequence[Node]) -> None:
         """Record how healthy these nodes are. What an earlier test took down must still return."""
         states = self._read_states(nodes)
@@ -163,11 +182,14 @@ class ServerGuard:
         changes = {
             node.name: parts
             for node, parts in baseline.items()
-            if parts != self.awaited.get(node.name, frozenset())
+            if parts or self.awaited.get(node.name)
         }
         if changes:
             self.awaited |= changes
-            self.log(awaited={name: sorted(parts) for name, parts in changes.items()})
+            self.log(
+                awaited={name: sorted(parts) for name, parts in changes.items()},
+                left_stopped=sorted(node.name for node in self._stopped),
+            )
 
     def is_running(self, node: Node) -> bool:
         """Return whether the node is a healthy server that this drill has not stopped."""
@@ -290,16 +312,24 @@ class ServerGuard:
             return
         self._stopped.discard(node)
         self._stopped_earlier.discard(node)
-        # Otherwise a repeat, or a procedure's second half, would pass on the node that was lost.
-        # Without a quorum, however, one server cannot return before the others are started.
-        if any(self._votes.values()) or len(self.cluster.etcd_nodes) <= 1:
-            if self.is_repeat and node in self._unhealthy:
-                self._expect(node, self._unhealthy[node].measured_services)
-            self._expect(node, self.awaited.get(node.name, frozenset()))
+        self._expect_started_node(node)
         if effect not in _SHUTDOWNS:
             self._started.add(node)
         elif not isinstance(boot_id := self._read_boot_id(node), Unknown):
             self._old_boot_ids[node] = boot_id
+
+    def _expect_started_node(self, node: Node) -> None:
+        """Await a node that an earlier drill or attempt took down, as soon as it can return."""
+        if self._can_return_alone and self.is_repeat and node in self._unhealthy:
+            self._expect(node, self._unhealthy[node].measured_services)
+        self._started_by_any_test.add(node)
+        started = self._started_by_any_test - self._stopped
+        members = self.cluster.etcd_nodes
+        has_majority = len(started.intersection(members)) >= count_quorum(min_voters=len(members))
+        has_api = not started.isdisjoint(self.cluster.api_servers)
+        if self._can_return_alone or (has_majority and has_api):
+            for other in started:
+                self._expect(other, self.awaited.get(other.name, frozenset()))
 
     def wait_for_servers(self, on_wait: OnWait) -> None:
         """Wait for the nodes that were healthy, and warn about those that stay stopped.
@@ -308,6 +338,7 @@ class ServerGuard:
             CheckFailedError: A node has not returned in time.
             InconclusiveError: No server can be reached, or the state of a node is unknown.
         """
+        self._expect_lost_nodes()
         for node, state in self._unhealthy.items():
             problem = "unhealthy" if state.is_reachable else "unreachable"
             self.warnings.append(

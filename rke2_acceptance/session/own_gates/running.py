@@ -24,7 +24,10 @@ from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.redaction.redact import redact
-from rke2_acceptance.records.applylog.state.awaited_nodes import find_awaited_parts
+from rke2_acceptance.records.applylog.state.awaited_nodes import (
+    find_awaited_parts,
+    find_lost_nodes,
+)
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.changes.drill_activity import DrillActivity
 from rke2_acceptance.session.checks.observation import LATE_ERROR, has_asserted
@@ -34,6 +37,7 @@ from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError, S
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.own_gates import inspection
 from rke2_acceptance.session.own_gates.unmarked_drills import UnmarkedDrillGuard
+from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -112,6 +116,36 @@ def _start_unmarked_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> 
         _start_drill(item, run, attempt)
     attempt.gate = gate
     attempt.drill_admitted = True
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
+) -> Generator[None, object, object]:
+    """Guard the teardown of a shared fixture, which may run after an unrelated or skipped test."""
+    if fixturedef.scope == "function":
+        return (yield)
+    patch = pytest.MonkeyPatch()
+    # Finalizers run in reverse order, so these two surround those of the fixture.
+    request.addfinalizer(patch.undo)
+    try:
+        return (yield)
+    finally:
+        request.addfinalizer(partial(_guard_shared_teardown, request, patch))
+
+
+def _guard_shared_teardown(request: pytest.FixtureRequest, patch: pytest.MonkeyPatch) -> None:
+    """Let a drill's shared fixture send its undo, and keep any other from taking a node down."""
+    run = request.config.stash.get(RUN, None)
+    if run is None or run.current is None or run.drill_activity:
+        return
+    drills = (item for item in request.session.items if _STARTED_DRILL in item.stash)
+    if any(request.fixturename in getattr(item, "fixturenames", ()) for item in drills):
+        patch.setattr(run.client, "on_send", do_nothing)
+    elif run.client.on_send is do_nothing:
+        attempt = replace(run.current, not_run=None)
+        guard = UnmarkedDrillGuard(run, attempt, None, is_in_teardown=True)
+        patch.setattr(run.client, "on_send", guard.check_requests)
 
 
 @pytest.hookimpl(wrapper=True, specname="pytest_runtest_setup")
@@ -252,7 +286,9 @@ def _start_drill(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     key = get_logged_key(item)
     is_repeat = run.drills.has_seen_latch or key in run.ledger.read().alarms.by_key
     guard.is_repeat = is_repeat
-    guard.awaited = find_awaited_parts(run.ledger.read().lines)
+    lines = run.ledger.read().lines
+    guard.awaited = find_awaited_parts(lines)
+    guard.lost_earlier = find_lost_nodes(lines, attempt.gate.id) if is_repeat else ()
     # Unlike `log_step`, this does not count as a change that the test has made.
     guard.log = partial(
         run.write_log, LineKind.STEP, step="check the nodes", gate=attempt.gate.id, state="done"

@@ -77,6 +77,8 @@ class UnmarkedDrillGuard:
                 f"a command that takes {host} down was not sent, because the test is not a drill",
                 hint=Fix(f"{_ADD_MARKER}, and run it with --authorize=NAME"),
             )
+            # The console has no card for an UNAUTHORIZED test if another test has failed.
+            self._add_note(f"would take a node down, so its command was not sent; {_ADD_MARKER}")
             raise NotRunError(Verdict.UNAUTHORIZED, finding)
         self._add_note(f"takes a node down, so it is treated as a drill; {_ADD_MARKER}")
         self.start_drill()

@@ -32,6 +32,12 @@ def send(guard, command):
         "sudo flock /run/lock/a rke2-killall.sh",
         "sudo -u app sh -c 'sudo poweroff'",
         "sudo su - -c reboot",
+        "sudo su --command reboot",
+        "sudo -iu root reboot",
+        "sudo -nu root /usr/local/bin/rke2-killall.sh",
+        "sudo -S -p '' reboot",
+        "sudo -n systemctl -l stop rke2-server",
+        "sudo --preserve-env=PATH --new-option reboot",
         "sudo sh -c 'echo b > /proc/sysrq-trigger'",
     ],
 )
@@ -39,6 +45,7 @@ def test_a_command_that_takes_the_node_down_as_root_is_refused(guard, command):
     with pytest.raises(pytest.skip.Exception, match=r"pytest\.mark\.drill"):
         send(guard, command)
     assert guard.attempt.not_run.verdict is Verdict.UNAUTHORIZED
+    assert "was not sent" in guard.run.add_note.call_args.args[0]
 
 
 @pytest.mark.parametrize(
@@ -49,6 +56,14 @@ def test_a_command_that_takes_the_node_down_as_root_is_refused(guard, command):
         ("sudo su nobody -c reboot", True),
         ("sudo runuser -u nobody -- /bin/sh -c reboot", True),
         ("sudo audit-file /usr/local/bin/rke2-killall.sh", True),
+        ("sudo -iu app systemctl stop rke2-server", True),
+        ("sudo -g app -unobody reboot", True),
+        ("sudo --user=app reboot", True),
+        ("sudo -n -l systemctl restart rke2-server", False),
+        ("sudo -nlU app /usr/local/bin/rke2-killall.sh", False),
+        ("sudo --other-user app --list reboot", False),
+        ("sudo kill -s 0 $(pidof rke2)", False),
+        ("sudo pkill --signal=0 rke2", False),
         ("sudo systemctl start rke2-server", False),
         ("sudo grep reboot /usr/local/bin/rke2-killall.sh", False),
     ],
@@ -97,3 +112,36 @@ def test_with_authorization_the_test_is_a_drill_that_waits_for_its_node(reposito
     assert "UNDO NOT CONFIRMED" in output
     assert "pytest.mark.drill" in output
     assert list(repository.verdicts.values()) == ["FAIL", "BLOCKED", "BLOCKED"]
+
+
+SHARED_FIXTURE = """
+phase("own", "Shared fixtures")
+
+@pytest.fixture(scope="module")
+def {name}(get_host):
+    host = get_host("server-1")
+    yield
+    host.run("sudo systemctl restart rke2-server # {name}")
+
+{first_marker}
+@gate("own.{name}-1")
+def test_first({name}):
+    assert True
+
+{last_marker}
+@gate("own.{name}-2")
+def test_last():
+    assert True
+"""
+
+
+@pytest.mark.thorough
+def test_only_a_drills_shared_fixture_may_restart_a_node_after_another_test(repository):
+    undo = SHARED_FIXTURE.format(name="undo", first_marker="@pytest.mark.drill", last_marker="")
+    other = SHARED_FIXTURE.format(name="other", first_marker="", last_marker="@pytest.mark.skip")
+    repository.write(undo)
+    repository.write(other.replace('phase("own", "Shared fixtures")', ""), "test_b.py")
+    gates = "--gate=own.undo-1,own.undo-2,own.other-1,own.other-2"
+    repository.run(gates, "--authorize=Ana", "--scope=own.undo-1", status=1)
+    sent = next(repository.path.glob("reports/.lab*/runs/*/commands.jsonl")).read_text()
+    assert [name for name in ("undo", "other") if f"# {name}" in sent] == ["undo"]

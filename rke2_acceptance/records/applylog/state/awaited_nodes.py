@@ -1,7 +1,8 @@
 """Reads from the log which nodes have not returned from a drill, and how healthy they were.
 
 A step's field `awaited` maps a node's name to its parts that were healthy before the drill.
-An empty list means that the node has returned.
+An empty list means that the node has returned. The field `left_stopped` names the nodes that the
+drill has stopped without trying to start them.
 """
 
 from collections.abc import Iterable
@@ -20,3 +21,17 @@ def find_awaited_parts(lines: Iterable[LogLine]) -> dict[str, frozenset[str]]:
             for name, parts in nodes.items():
                 awaited[name] = frozenset(map(str, parts if isinstance(parts, list) else ()))
     return {name: parts for name, parts in awaited.items() if parts}
+
+
+def find_lost_nodes(lines: Iterable[LogLine], gate_id: str) -> set[str]:
+    """Return the names of the nodes that should have returned from this drill, but have not."""
+    own_lines = [
+        line for line in lines if line.kind is LineKind.LATCH or line.fields.get("gate") == gate_id
+    ]
+    stopped: set[str] = set()
+    for line in own_lines:
+        nodes = line.fields.get("awaited")
+        names = line.fields.get("left_stopped")
+        if isinstance(nodes, dict) and isinstance(names, list):
+            stopped = stopped.difference(nodes).union(map(str, names))
+    return set(find_awaited_parts(own_lines)) - stopped

@@ -53,10 +53,10 @@ GATES: tuple[Gate, ...] = (
         depends_on=("F2.enc-i",),
         attestable=True,
         extra_demands=(
-            "the files must be valid, F1 must have tested their monitors, Ceph must be able to "
+            "The files must be valid, F1 must have tested their monitors, Ceph must be able to "
             "decode the key and, with `names.rbd_host`, the pool must be usable and every worker "
             "must reach every OSD host, because volumes would fail or hang otherwise; the "
-            "attestation must quote the clusterID and the pool, so that it covers no others"
+            "attestation must quote the clusterID and the pool, so that it covers no others."
         ),
         deviation=(
             "the settings are read on the workstation or on the bastion, whichever main is ahead; "
@@ -90,8 +90,8 @@ GATES: tuple[Gate, ...] = (
         depends_on=_ENCRYPTION_GATES,
         deviation="`all Running` does not cover the containers, so all of them must also be ready",
         extra_demands=(
-            "every worker needs a node plugin to mount volumes, and the rollout must be complete, "
-            "so that the tested pods are the configured ones"
+            "Every worker needs a node plugin to mount volumes, and the rollout must be complete, "
+            "so that the tested pods are the configured ones."
         ),
     ),
     Gate(
@@ -103,8 +103,8 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_PVC_PENDING,
         reads="from the Kubernetes API: the StorageClass that the inventory names",
         extra_demands=(
-            "the class must use the inventory's pool and the reclaim policy Delete, because F2.d "
-            "expects the image to leave that pool, and must name the Secret that expansion needs"
+            "The class must use the inventory's pool and the reclaim policy Delete, because F2.d "
+            "expects the image to leave that pool, and must name the Secret that expansion needs."
         ),
         depends_on=_ENCRYPTION_GATES,
     ),

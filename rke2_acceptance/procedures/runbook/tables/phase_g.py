@@ -70,8 +70,8 @@ GATES: tuple[Gate, ...] = (
             "Secret is encrypted"
         ),
         extra_demands=(
-            "the initial admin password must be encrypted too, because it gives access to the "
-            "cluster"
+            "The initial admin password must be encrypted too, because it gives access to the "
+            "cluster."
         ),
     ),
     Gate(
@@ -87,9 +87,9 @@ GATES: tuple[Gate, ...] = (
             f"it is run with JSON output and --refresh hard; {_PORT_FORWARD_DEVIATION}"
         ),
         extra_demands=(
-            "the connection must have just been tested, because a cached result can hide an "
+            "The connection must have just been tested, because a cached result can hide an "
             "expired token; the root Application's project must be allowed to use the repository,"
-            " and no repository's URL may expose a credential"
+            " and no repository's URL may expose a credential."
         ),
     ),
     Gate(
@@ -101,9 +101,9 @@ GATES: tuple[Gate, ...] = (
         stop="root app not Synced+Healthy after `argocd app wait`: look at its conditions",
         queries=("argocd.application",),
         extra_demands=(
-            "the status must be recent and describe the current source, and the Application must "
+            "The status must be recent and describe the current source, and the Application must "
             "have no error or pending deletion, because it can stay Synced and Healthy despite "
-            "these"
+            "these."
         ),
     ),
     Gate(
@@ -146,8 +146,8 @@ GATES: tuple[Gate, ...] = (
             "checks the changed object, and looks for a newer automated sync of that object"
         ),
         extra_demands=(
-            "the root Application or a self-healing child must manage a ConfigMap, because "
-            "editing another kind of object could destroy data"
+            "The root Application or a self-healing child must manage a ConfigMap, because "
+            "editing another kind of object could destroy data."
         ),
     ),
     Gate(

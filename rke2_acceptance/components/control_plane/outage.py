@@ -413,7 +413,7 @@ class ControlPlaneOutage(Drill):
                 f"{name} was etcd's leader, so the API had to wait for an election"
             )
         elif self._leader:
-            messages.survived += ", which was not etcd's leader"
+            messages.survived += " (not etcd's leader)"
         elif self.target.runs_etcd:
             messages.survived += "; it is unknown whether that was etcd's leader"
 

@@ -60,7 +60,7 @@ WORKING_VALUES = [
     VALUES + "monitors: [192.168.96.99]",
     VALUES + "a: &same 1\nb: &same 2\n---\n",
     VALUES + "# clusterID: <cluster-id>",
-    VALUES + "# userKey: /root/ceph/keyfile",
+    VALUES + "# userKey: /etc/ceph/keyfile",
     "csiConfig: [{clusterID: <cluster-id>}]\n" + VALUES,
     f"base: &base {{monitors: [{MONITOR}]}}\ncsiConfig: [{{<<: *base, clusterID: {FSID}}}]",
     VALUES + f"    <<: [{{monitors: [{MONITOR}]}}, {{monitors: []}}]",

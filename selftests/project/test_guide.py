@@ -98,6 +98,8 @@ def assert_pytest_accepts(arguments, reports):
     if "--clear-latch" in names:
         # Without a scenario, no server of the lab runs, so the cluster has not recovered.
         extra.add("--scenario=phase-g")
+    if any(argument.startswith("--attest=F2.d=") for argument in arguments):
+        extra.add("--scenario=storage/no-rbd-host")
     if discovers or not any(argument.startswith(OPTIONS_WITHOUT_PLAN) for argument in arguments):
         extra.add("--plan")
     result = suite(*arguments, *sorted(extra - set(arguments)))

@@ -147,7 +147,8 @@ def test_every_gate_and_check_is_listed_and_explained(command):
         assert output.startswith(f"{item.id}: ")
         assert "\n  verifies " in output
         advised = output.partition("\n  run ")[2].partition("\n  leave out")[0]
-        assert command(advised.partition("rke2-acceptance")[2])[2], output
+        for row in advised.split("\n  attest "):
+            assert command(row.partition("rke2-acceptance")[2])[2], output
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ REQUIRED = {
     "network.": "vip node_lan pods services tls_san",
     "keepalived.": "vrid interface advert_int script script_interval fall rise",
     "ceph.": "monitors ports gateway_interface pool storage_class",
-    "tofu.": "host chdir plan resource nics bridge",
+    "tofu.": "host chdir plan nics bridge",
     "proxmox.ns1.": "address",
 }
 OPTIONAL = {
@@ -31,7 +31,7 @@ OPTIONAL = {
     "group_vars proxmox limits",
     "bastion.": "port key",
     "network.": "api_port supervisor_port",
-    "tofu.": "program ip_config",
+    "tofu.": "program resource ip_config",
     "group_vars.": "file vip",
     "proxmox.ns1.": "port user",
     "limits.": "connect",

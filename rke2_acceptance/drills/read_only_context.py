@@ -25,7 +25,6 @@ from rke2_acceptance.drills.locks import DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.node_return import (
     PODS,
     SERVICES,
-    Baseline,
     NodeState,
     check_nodes_returned,
     describe_unawaited_parts,
@@ -106,7 +105,7 @@ class ReadOnlyContext:
     list_ssh_addresses: Callable[[], Iterable[str]] = field(default=tuple, kw_only=True)
     accepted: Mapping[str, str] | None = field(default=None, kw_only=True)
     awaited_earlier: Mapping[str, frozenset[str]] = field(default_factory=dict, kw_only=True)
-    baseline: Baseline = field(default_factory=dict, init=False)
+    baseline: dict[Node, frozenset[str]] = field(default_factory=dict, init=False)
     has_custom_drill: bool = field(default=False, init=False)
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))

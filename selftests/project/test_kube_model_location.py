@@ -22,6 +22,9 @@ EXCEPTIONS = {
     "rke2_acceptance.cluster.transport.kube.exec_plugin:ExecPlugin",
     # The example role is a file of this package.
     "rke2_acceptance.operations.health.permissions:['metadata']",
+    # F2.pre validates a user's manifest, and needs the line of each value for its errors.
+    "rke2_acceptance.components.ceph.csi.config_files:['apiVersion']",
+    "rke2_acceptance.components.ceph.csi.config_files:['metadata']",
     # A card names an object of any kind that a user's own test has read.
     "rke2_acceptance.session.checks.comparisons:['metadata']",
     # The transport joins the pages of any list, and passes their items on unparsed.

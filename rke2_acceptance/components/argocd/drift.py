@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationStatus,
     ManagedResource,
 )
+from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.requests import KUBERNETES
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -29,7 +30,6 @@ from rke2_acceptance.components.argocd.application import (
 )
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER, ArgoCd
 from rke2_acceptance.components.argocd.cli import quote_error
-from rke2_acceptance.components.argocd.config_map_usage import ConfigMapUsage
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from rke2_acceptance.components.argocd.drift_target import (
     DriftTarget,

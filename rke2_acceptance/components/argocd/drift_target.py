@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.cluster.queries.json_models import parse_optional_time
+from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
@@ -21,7 +22,6 @@ from rke2_acceptance.components.argocd.application import (
     get_target_namespace,
 )
 from rke2_acceptance.components.argocd.cli import format_argocd_hint, get_argocd_namespace
-from rke2_acceptance.components.argocd.config_map_usage import ConfigMapUsage
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ManagedObjects
 
 if TYPE_CHECKING:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.model import Object, Struct, parse_list
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
@@ -56,7 +58,9 @@ class ConfigMapUsage(Observer):
     @query
     def used_names(self, namespace: str) -> Query[frozenset[str] | None]:
         """Return the names of the used ConfigMaps, or None if listing pods is forbidden."""
-        result = yield objects.build_list_request(self.cluster, PodObject.path_in(namespace))
+        request = objects.build_list_request(self.cluster, PodObject.path_in(namespace))
+        # A slim list has neither variables nor projected volumes.
+        result = yield replace(request, slim=False)
         if objects.is_forbidden(result):
             return None
         return objects.parse_response(result, parse_used_names)

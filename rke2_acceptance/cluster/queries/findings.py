@@ -224,6 +224,9 @@ class Finding(str):  # noqa: SLOT000
         occurrences: How many events it counts, such as restarts. A roll compares this number to
             tell whether they go on.
         shows: The fault that it proves, if the suite reacts to one that its code does not name.
+        identity: One text for each fault that it reports, which says what failed, on which node
+            or workload, and in what state. An acceptance compares these instead of the message,
+            so they leave out ages and incidental counters, and abbreviate nothing.
         unchecked: The inconclusive results that this failure has outranked. The suite sets this.
         since: When health runs first saw it without interruption. The suite sets this.
         waived: Whether a waiver turned it into a warning. The suite sets this.
@@ -251,6 +254,7 @@ class Finding(str):  # noqa: SLOT000
     reporter: str = ""
     occurrences: int = 0
     shows: str = ""
+    identity: tuple[str, ...] = ()
     unchecked: tuple[str, ...] = ()
     since: str = ""
     waived: bool = False
@@ -280,6 +284,7 @@ class Finding(str):  # noqa: SLOT000
         reporter: str = "",
         occurrences: int = 0,
         shows: str = "",
+        identity: Iterable[str] = (),
     ) -> Self:
         """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
         arguments = {
@@ -302,6 +307,7 @@ class Finding(str):  # noqa: SLOT000
             "reporter": reporter,
             "occurrences": occurrences,
             "shows": shows,
+            "identity": (identity,) if isinstance(identity, str) else tuple(identity),
         }
         changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
         if not notify:

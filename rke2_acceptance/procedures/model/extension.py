@@ -254,6 +254,7 @@ class _Extension:
             requires=frozenset([Part.AGENTS] if needs_agents else []),
             declared_at=_clean(declared.location),
             code_digest=declared.digest,
+            keeps_history=False,
         )
 
 

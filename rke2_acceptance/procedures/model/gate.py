@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.inventory.parts import Part
@@ -103,7 +103,8 @@ class Gate:
         hosts: The roles and host names on which a gate with the scope `SELECTED` runs.
         depends_on_steps: Further phases whose gates must be satisfied first.
         declared_at: The file and line of a gate that a user has declared, or else empty.
-        acceptable: A named person may accept a failure of this built-in gate.
+        acceptable: A named person may accept a failure of this built-in gate. Leave it false if
+            going on after a failure can lose etcd's data or a volume's, or expose Secrets.
         code_digest: The latest digest of the code of such a gate, or of an edited built-in one.
         optional_parts: The parts without which only a portion of the gate is left out.
         partial_title: What the gate claims on a cluster that lacks one of those parts.
@@ -111,6 +112,27 @@ class Gate:
             inventory, and which harm that prevents.
         attested_afterwards: The attestation of this attestable gate quotes something that an
             earlier run of it has printed. The gates that follow in that run do not wait for it.
+        acceptable_before_restore: The restore drill's phase may start while the gate is accepted,
+            because the restore does not rely on what it checks.
+        keeps_history: All of the gate's records stay in memory and in the checkpoint, however long
+            the log is. If false, only the latest old record for each node and verdict does.
+        covered_role: The gate has one verdict for all nodes of this role, which expires when
+            another such node joins.
+        attestation_topic: What an attestation of the gate must state.
+        verifies_attestation: The gate's attestation names what the gate then checks.
+        also_attested: The gate is measured, but also needs an attestation once.
+        partly_attested: An adoption measures the gate as far as possible, and attests its history.
+        stops_server: An adoption of this drill records how the server was stopped.
+        precedes_change: The gate checks what must be true before a change, so the rollback of that
+            change cannot repair it.
+        runs_with_workers: The gate can still run once workers have joined, although it is a drill
+            from before that time or belongs to the restore drill's phase.
+        survives_restore: The gate cannot be measured again once workers have joined, so from then
+            on a restore leaves its record valid.
+        uses_api: An outage of the Kubernetes API can explain why the gate is inconclusive.
+        causes_if_inconclusive: Like `symptom_of`, but only for an inconclusive result.
+        on_existing_cluster: The fields that differ on a cluster that was not brought up with the
+            runbook, whose titles and STOP clauses describe its own site.
     """
 
     id: str
@@ -153,6 +175,20 @@ class Gate:
     partial_title: str = ""
     extra_demands: str = ""
     attested_afterwards: bool = False
+    acceptable_before_restore: bool = False
+    keeps_history: bool = True
+    covered_role: GateScope | None = None
+    attestation_topic: str = ""
+    verifies_attestation: bool = False
+    also_attested: bool = False
+    partly_attested: bool = False
+    stops_server: bool = False
+    precedes_change: bool = False
+    runs_with_workers: bool = False
+    survives_restore: bool = False
+    uses_api: bool = True
+    causes_if_inconclusive: tuple[str, ...] = ()
+    on_existing_cluster: Mapping[str, Any] = field(default_factory=dict, compare=False)
 
     def restrict_claim(self, cluster: Cluster) -> Gate:
         """Return the gate with a title that claims nothing about parts that the cluster lacks."""

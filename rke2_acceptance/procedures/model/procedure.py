@@ -73,6 +73,16 @@ class Procedure:
     declared_steps: Mapping[Step, tuple[Step, ...]] = field(default_factory=dict)
     removed: Mapping[str, str] = field(default_factory=dict)
 
+    @cached_property
+    def ids_acceptable_before_restore(self) -> tuple[str, ...]:
+        """Return the only gates with whose acceptance the restore drill's step starts."""
+        return tuple(gate.id for gate in self.gates.values() if gate.acceptable_before_restore)
+
+    @cached_property
+    def ids_covering_a_role(self) -> tuple[str, ...]:
+        """Return the gates whose verdict expires when another node joins."""
+        return tuple(gate.id for gate in self.gates.values() if gate.covered_role)
+
     def get_required_parts(self, gate: Gate) -> frozenset[Part]:
         """Return the parts that the gate and its step require."""
         return gate.requires | self.step_requirements.get(gate.phase, frozenset())

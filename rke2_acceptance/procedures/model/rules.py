@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
-    from rke2_acceptance.procedures.model.gate import Gate, GateScope, Step
+    from rke2_acceptance.procedures.model.gate import Gate, Step
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,8 +40,6 @@ class Rules:
         checks_again_before_drills: Whether a drill's read-only prerequisites are added to its run,
             whatever the log says about them.
         stop_instruction: What a failure means if it blocks no step that is still to come.
-        covered_roles: The gates with one verdict for all nodes of a role, which expires when
-            another node joins.
         repeated_gates: The gates that first pass before all of their nodes exist, by the step
             that accepts the other nodes.
         whole_steps: The steps that run only as a whole, each with a further marker that selects
@@ -53,31 +51,22 @@ class Rules:
         worker_join_gate: The per-node gate whose PASS shows that a worker has joined.
         membership_gate: The gate whose PASS shows that every server has been a member of etcd.
         restore_gate: The drill that restores etcd.
-        acceptable_before_restore: The only gates with whose acceptance that drill's step starts.
         drain_gate: The drill that drains a worker, which a later run may have to undo.
         object_edit_gate: The drill that edits an object, which a later run may have to revert.
         probe_secret_gate: The gate that creates a Secret, which a later run may have to remove.
         test_volume_name: The name of the sandbox in which several gates share a test volume.
         attested_plans: For a gate that attests a saved plan, the gate that checks that plan.
-        verified_attestations: The gates whose attestation names what they then check.
-        full_history_gates: The gates whose earlier records all matter, however long the log is.
-        partly_attested_gates: The gates that an adoption measures as far as possible, while their
-            history is attested.
-        server_stopping_gates: The drills whose adoption records how the server was stopped.
         proving_drills: For an adopted drill that proves nothing, the drill that can still prove
             its claim.
         steps_ignored_in_adoption: For a step, the earlier step for which it does not wait while
             both are being adopted.
         stages: For a step, the operator's actions in order.
-        attestation_topics: For a gate that takes an attestation, what that must state.
-        measured_and_attested_gates: The measured gates that also need an attestation once.
     """
 
     allows_adoption: bool = False
     requires_built_in_gates: bool = False
     checks_again_before_drills: bool = False
     stop_instruction: str = "Do not go on until this is fixed."
-    covered_roles: Mapping[str, GateScope] = MappingProxyType({})
     repeated_gates: Mapping[Step, tuple[str, ...]] = MappingProxyType({})
     whole_steps: Mapping[Step, str] = MappingProxyType({})
     servers_joined_step: Step | None = None
@@ -85,21 +74,14 @@ class Rules:
     worker_join_gate: str | None = None
     membership_gate: str | None = None
     restore_gate: str | None = None
-    acceptable_before_restore: tuple[str, ...] = ()
     drain_gate: str | None = None
     object_edit_gate: str | None = None
     probe_secret_gate: str | None = None
     test_volume_name: str = "volume"
     attested_plans: Mapping[str, str] = MappingProxyType({})
-    verified_attestations: tuple[str, ...] = ()
-    full_history_gates: tuple[str, ...] = ()
-    partly_attested_gates: tuple[str, ...] = ()
-    server_stopping_gates: tuple[str, ...] = ()
     proving_drills: Mapping[str, str] = MappingProxyType({})
     steps_ignored_in_adoption: Mapping[Step, Step] = MappingProxyType({})
     stages: Mapping[Step, tuple[Stage, ...]] = MappingProxyType({})
-    attestation_topics: Mapping[str, str] = MappingProxyType({})
-    measured_and_attested_gates: tuple[str, ...] = ()
 
     def has_api_access(self, step: Step) -> bool:
         """Return whether the suite has a credential for the Kubernetes API during the step."""

@@ -11,11 +11,10 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
-from rke2_acceptance.procedures.model.gate import GateScope
 from rke2_acceptance.procedures.model.procedure import Criterion, CriterionKind, Procedure
 from rke2_acceptance.procedures.model.rules import Rules
 from rke2_acceptance.procedures.runbook.phases import PHASE_TITLES, Phase
-from rke2_acceptance.procedures.runbook.stages import ATTESTATION_TOPICS, STAGES
+from rke2_acceptance.procedures.runbook.stages import STAGES
 from rke2_acceptance.procedures.runbook.tables import GATES
 
 if TYPE_CHECKING:
@@ -92,12 +91,6 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
 )
 
 _GATE_IDS: Final = [gate.id for gate in GATES]
-_GATES_FOR_ALL_SERVERS: Final = ("0.8", "B.7", "B.8")
-_GATES_FOR_ALL_WORKERS: Final = (
-    *("E.6", "D2.nodes", "D2.labels", "D2.agents", "D2.kube-proxy"),
-    *("D2.ciliumnodes", "D2.status", "D2.hubble", "F2.pods"),
-    *("F1.f", "F1.e", "F1.ping", "F1.trace", "F1.3300", "F1.6789"),
-)
 _REFERENCE_PLACEHOLDER: Final = "NAME: where it is written down"
 _F6_NOT_DONE_OPTION: Final = "--adopt=f6=not done: NAME, reason"
 _D2_NOTE: Final = "adopting phase D2 creates test pods, and can take more than half an hour"
@@ -111,10 +104,6 @@ class _BringUpRules(Rules):
     allows_adoption = True
     requires_built_in_gates = True
     stop_instruction = "Do not go on with the runbook."
-    covered_roles = MappingProxyType(
-        dict.fromkeys(_GATES_FOR_ALL_SERVERS, GateScope.CONTROL_PLANE)
-        | dict.fromkeys(_GATES_FOR_ALL_WORKERS, GateScope.WORKER)
-    )
     repeated_gates = MappingProxyType({Phase.C: ("B.7", "B.8"), Phase.D2: ("E.6",)})
     # The preconditions of phase F6 count only in the run of its drills.
     whole_steps = MappingProxyType({Phase.F6: "destructive"})
@@ -124,33 +113,15 @@ class _BringUpRules(Rules):
     worker_join_gate = "D.1"
     membership_gate = "C.1"
     restore_gate = "F6-3"
-    # These are about reviews and the workstation, on which the restore does not rely.
-    acceptable_before_restore = ("0.1", "0.2", "0.3", "0.5", "0.9")
     drain_gate = "W-1"
     object_edit_gate = "G.9"
     probe_secret_gate = "0.8"
     test_volume_name = "F2.volume"
     attested_plans = MappingProxyType({"F0.apply": "F0.plan"})
-    verified_attestations = ("F0.apply", "F1.a")
-    full_history_gates = (
-        "F0.plan",
-        "F0.apply",
-        "F1.a",
-        "F1.b",
-        "F1.nat",
-        "F1.f",
-        "F2.enc-i",
-        "F2.d",
-        "G.3",
-    )
-    partly_attested_gates = ("E.1", "F2.enc-i", "G.3")
-    server_stopping_gates = ("C.6", "F6-2", "F6-3", "F6-2R")
     proving_drills = MappingProxyType(dict.fromkeys(("C.6", "F6-2", "F6-2R"), "C.6"))
     # By then phases B and C check the same servers, and C explains their problems better.
     steps_ignored_in_adoption = MappingProxyType({Phase.C: Phase.B})
     stages = MappingProxyType(STAGES)
-    attestation_topics = MappingProxyType(ATTESTATION_TOPICS)
-    measured_and_attested_gates = ("F2.pre",)
 
     def has_api_access(self, step: Step) -> bool:
         """Return True from phase E onwards, which puts the kubeconfig on the bastion."""
@@ -175,8 +146,8 @@ class _BringUpRules(Rules):
         if gate.is_declared and not (gate.drill and gate.phase is Phase.F6):
             return True
         if has_workers and gate.drill:
-            return gate.phase.position >= Phase.W.position or gate.id == "C.6"
-        return not has_workers or gate.phase is not Phase.F6 or gate.id == "F6-1R"
+            return gate.phase.position >= Phase.W.position or gate.runs_with_workers
+        return not has_workers or gate.phase is not Phase.F6 or gate.runs_with_workers
 
     def explain_too_late(self, gate: Gate, *, has_workers: bool) -> str | None:
         """Return a reason for phase F6 once workers have joined."""
@@ -223,13 +194,14 @@ class _BringUpRules(Rules):
         """Keep the records of the gates that can never run again once workers have joined."""
         precedes_restore = gate.phase is Phase.F6 and not gate.blocks_next_phase
         return has_workers and (
-            gate.attestable_retroactively or precedes_restore or gate.id == "E.1"
+            gate.attestable_retroactively or precedes_restore or gate.survives_restore
         )
 
     def survives_gated_restore(self, gate: Gate) -> bool:
         """Keep what cannot be repeated. The runbook tests the loss of a server after a restore."""
         is_done_once = self.survives_manual_restore(gate, has_workers=True)
-        return not gate.about_cluster or (is_done_once and gate.id != "C.6")
+        is_repeated = gate.drill and gate.runs_with_workers
+        return not gate.about_cluster or (is_done_once and not is_repeated)
 
     def explain_deferral_ended(
         self, gate: Gate, get_later_facts: Callable[[str], Mapping[str, object]]

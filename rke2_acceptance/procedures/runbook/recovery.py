@@ -147,14 +147,10 @@ _BY_ID_PREFIX: Final = {
         afterwards="Install the driver again, and run the gates of phase F (`-m gate_f`).",
     ),
 }
-# These gates check what must be true before a change, so undoing the change cannot repair them.
-_PRECONDITIONS: Final = frozenset(
-    {"E.0", "E.1", "F0.plan", "F1.b", "F2.enc-i", "F2.pre", "G.3", "G.10"}
-)
 
 
 def find_rollback(gate: Gate) -> Rollback | None:
     """Return the rollback of what the gate checks, or None for a precondition."""
-    if gate.id in _PRECONDITIONS:
+    if gate.precedes_change:
         return None
     return _BY_ID_PREFIX.get(gate.id.partition(".")[0]) or _BY_PHASE.get(gate.phase)

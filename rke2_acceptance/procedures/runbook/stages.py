@@ -58,13 +58,3 @@ STAGES: Final[dict[Step, tuple[Stage, ...]]] = {
         Stage("apply the root Application, and wait for its first sync"),
     ),
 }
-
-ATTESTATION_TOPICS: Final = {
-    "0.1": "where you saw that ADR-0004 and ADR-0005 are merged",
-    "0.3": "where you saw that branch main is protected",
-    "0.6": "the snapshot's name, and the ID of each VM on which you saw it",
-    "F0.apply": "where the apply's output is kept, and the plan's SHA-256",
-    "F1.a": "the gateway's address in the Ceph network, and who allocated it",
-    "F1.b": "who installs the return route on the Ceph hosts, and how",
-    "F2.pre": "the fsid that `ceph fsid` prints, and the name of the dedicated pool",
-}

@@ -444,7 +444,7 @@ def advise_on_run(run: DueRun, log: LogState) -> Advice:
 def _lacks_attestation(status: GateStatus, log: LogState) -> bool:
     """Return whether the next run of an open gate needs `--attest`."""
     gate = status.gate
-    if gate.attested or gate.id in log.rules.measured_and_attested_gates:
+    if gate.attested or gate.also_attested:
         return not gate.needs_authorization
     if gate.list_items_to_attest:
         start = _find_last_start(line for line in log.lines if not line.fields.get("discovered"))
@@ -551,7 +551,7 @@ def build_selection_options(
         for gate in open_gates
         if (gate.attested and not gate.needs_authorization)
         or gate.id in unattested
-        or gate.id in graph.rules.measured_and_attested_gates
+        or gate.also_attested
     ]
     attest_options = [f"--attest={gate_id}=TEXT" for gate_id in attested]
     if attest_options:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.records.applylog.record import LineKind, parse_name_set
 from rke2_acceptance.records.applylog.state.attestation_requests import list_requests
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, waits_for_restore
@@ -84,7 +85,8 @@ def describe_attestations(gate_ids: Iterable[str], log: LogState) -> list[str]:
     """Return a line for each of these gates that says what its attestation must state."""
     lines = []
     for gate_id in gate_ids:
-        if topic := log.rules.attestation_topics.get(gate_id):
+        gate = find_gate(gate_id)
+        if gate and (topic := gate.attestation_topic):
             digest = log.current.plan_digests.get(log.rules.attested_plans.get(gate_id, ""), "")
             lines.append(f"in the TEXT of {gate_id}, state {topic} {digest}".rstrip())
         elif requests := list_requests(log, gate_id):

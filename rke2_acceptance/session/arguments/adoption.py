@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.inventory import document, values
-from rke2_acceptance.procedures.gates import Gate, get_rules, list_phase_gates, list_steps
+from rke2_acceptance.procedures.gates import Gate, get_gate, list_phase_gates, list_steps
 from rke2_acceptance.session.arguments.parsing import (
     clean_option_text,
     parse_required_text,
@@ -68,7 +68,7 @@ def parse_adopt_options(
         gate
         for adopted_phase in declarations
         for gate in list_phase_gates(adopted_phase)
-        if gate.adoptable or gate.id in get_rules(gate.id).partly_attested_gates
+        if gate.adoptable or gate.partly_attested
     ]
     details = (
         _read_details_file(
@@ -120,11 +120,7 @@ def _build_adopted_gate(
 
 def _get_detail_keys(gate_id: str) -> tuple[str, ...]:
     """Return the keys that the details file accepts for a gate."""
-    return (
-        ("date", "result", "stopped")
-        if gate_id in get_rules(gate_id).server_stopping_gates
-        else ("date", "result")
-    )
+    return ("date", "result", "stopped") if get_gate(gate_id).stops_server else ("date", "result")
 
 
 def _read_details_file(path: Path, gate_ids: Sequence[str]) -> dict[str, dict[str, str]]:

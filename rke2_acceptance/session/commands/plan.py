@@ -176,7 +176,8 @@ def format_section(cluster: Cluster, section: PlanSection) -> Iterator[str]:
         source = f" (runbook: {gate.section})" if gate.section else ""
         yield f"  only with --authorize=NAME{source}"
         prerequisites = graph.get_transitive_prerequisites(gate.id)
-        if repeated := [name for name in graph.rules.covered_roles if name in prerequisites]:
+        covering = graph.procedure.ids_covering_a_role
+        if repeated := [name for name in covering if name in prerequisites]:
             yield f"  ({', '.join(repeated)}: re-run first if nodes have joined since they passed)"
     if section.batch:
         if gate:

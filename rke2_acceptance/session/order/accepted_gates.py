@@ -68,7 +68,8 @@ def find_restore_obstacle(run: RunState, gate: Gate) -> Finding | None:
         return None
     log = run.ledger.read()
     accepted = {record.gate for record in log.current.records.values() if record.acceptance}
-    if not (gate_ids := sorted(accepted.difference(run.graph.rules.acceptable_before_restore))):
+    allowed = run.graph.procedure.ids_acceptable_before_restore
+    if not (gate_ids := sorted(accepted.difference(allowed))):
         return None
     command = make_command_formatter(log)(f"--gate={','.join(gate_ids)}")
     return Finding(

@@ -1,8 +1,9 @@
 """Phase F6, acceptance on servers only."""
 
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.runbook.phases import Phase
-from rke2_acceptance.procedures.runbook.tables import deviations
+from rke2_acceptance.procedures.runbook.tables import deviations, symptoms
 
 _SECTION = "Phase F6"
 _STOP_PRECONDITIONS = (
@@ -22,6 +23,8 @@ GATES: tuple[Gate, ...] = (
         blocks_next_phase=False,
         deviation=deviations.ETCDCTL,
         extra_demands=deviations.HEALTHY_VOTERS,
+        keeps_history=False,
+        symptom_of=symptoms.ETCD,
     ),
     Gate(
         id="P1",
@@ -40,6 +43,8 @@ GATES: tuple[Gate, ...] = (
             "The servers must accept new connections from each other, because the peers need them "
             "to rejoin."
         ),
+        keeps_history=False,
+        symptom_of=(*symptoms.ETCD, Cause.ENDPOINT_DOWN),
     ),
     Gate(
         id="P2",
@@ -57,6 +62,7 @@ GATES: tuple[Gate, ...] = (
             "to /tmp"
         ),
         one_time=True,
+        keeps_history=False,
     ),
     Gate(
         id="P3",
@@ -76,6 +82,7 @@ GATES: tuple[Gate, ...] = (
             "The snapshot must be intact and the saved token must decrypt it, because equal "
             "digests do not show that it can be restored."
         ),
+        keeps_history=False,
     ),
     Gate(
         id="P4",
@@ -88,6 +95,7 @@ GATES: tuple[Gate, ...] = (
         blocks_next_phase=False,
         verdict_reusable=False,
         one_time=True,
+        keeps_history=False,
     ),
     Gate(
         id="F6-2",
@@ -103,6 +111,8 @@ GATES: tuple[Gate, ...] = (
         deviation=deviations.ONE_OUTAGE_ALLOWED,
         blocks_next_phase=False,
         one_time=True,
+        stops_server=True,
+        keeps_history=False,
     ),
     Gate(
         id="F6-3",
@@ -124,6 +134,8 @@ GATES: tuple[Gate, ...] = (
             "Each server must have the saved token, free space, a database that can be moved, and "
             "no setting that changes the reset, or the restore could fail halfway."
         ),
+        stops_server=True,
+        keeps_history=False,
     ),
     Gate(
         id="F6-3.journal",
@@ -136,6 +148,7 @@ GATES: tuple[Gate, ...] = (
         depends_on=("F6-3",),
         needs_previous_phase=False,
         one_time=True,
+        keeps_history=False,
     ),
     Gate(
         id="F6-1R",
@@ -149,6 +162,9 @@ GATES: tuple[Gate, ...] = (
         deviation=deviations.ETCDCTL,
         one_time=True,
         extra_demands=deviations.HEALTHY_VOTERS,
+        runs_with_workers=True,
+        keeps_history=False,
+        symptom_of=symptoms.ETCD,
     ),
     Gate(
         id="F6-2R",
@@ -164,5 +180,7 @@ GATES: tuple[Gate, ...] = (
         deviation=deviations.ONE_OUTAGE_ALLOWED,
         needs_previous_phase=False,
         one_time=True,
+        stops_server=True,
+        keeps_history=False,
     ),
 )

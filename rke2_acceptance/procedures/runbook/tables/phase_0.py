@@ -12,7 +12,7 @@ the gates of phase B instead of failing them.
 from operator import attrgetter
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
 from rke2_acceptance.procedures.runbook.tables import deviations
 
@@ -30,6 +30,11 @@ GATES: tuple[Gate, ...] = (
         attestable=True,
         blocks_next_phase=False,
         about_cluster=False,
+        acceptable=True,
+        acceptable_before_restore=True,
+        keeps_history=False,
+        attestation_topic="where you saw that ADR-0004 and ADR-0005 are merged",
+        uses_api=False,
     ),
     Gate(
         id="0.2",
@@ -48,6 +53,10 @@ GATES: tuple[Gate, ...] = (
             "HEAD must be on origin/main, or the playbooks would apply code that nobody has "
             "reviewed."
         ),
+        acceptable=True,
+        acceptable_before_restore=True,
+        keeps_history=False,
+        uses_api=False,
     ),
     Gate(
         id="0.3",
@@ -59,6 +68,11 @@ GATES: tuple[Gate, ...] = (
         attested=True,
         blocks_next_phase=False,
         about_cluster=False,
+        acceptable=True,
+        acceptable_before_restore=True,
+        keeps_history=False,
+        attestation_topic="where you saw that branch main is protected",
+        uses_api=False,
     ),
     Gate(
         id="0.4",
@@ -76,6 +90,9 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "The clone must have its whole history, because any commit could expose the token."
         ),
+        acceptable=True,
+        keeps_history=False,
+        uses_api=False,
     ),
     Gate(
         id="0.5",
@@ -94,6 +111,10 @@ GATES: tuple[Gate, ...] = (
             "No group may have a host's name, and no unknown host may be in an RKE2 group, or a "
             "play would run on the wrong machines."
         ),
+        acceptable=True,
+        acceptable_before_restore=True,
+        keeps_history=False,
+        uses_api=False,
     ),
     Gate(
         id="0.6",
@@ -110,6 +131,10 @@ GATES: tuple[Gate, ...] = (
         about_cluster=False,
         requires=frozenset({Part.PROXMOX}),
         extra_demands="Each snapshot must be complete, or the VM could not be rolled back to it.",
+        acceptable=True,
+        keeps_history=False,
+        attestation_topic="the snapshot's name, and the ID of each VM on which you saw it",
+        uses_api=False,
     ),
     Gate(
         id="0.7",
@@ -124,6 +149,9 @@ GATES: tuple[Gate, ...] = (
         "from it",
         queries=("group_variables.configured_variables",),
         about_cluster=False,
+        acceptable=True,
+        keeps_history=False,
+        uses_api=False,
     ),
     Gate(
         id="0.8",
@@ -144,6 +172,9 @@ GATES: tuple[Gate, ...] = (
             "only the first bytes and the length of the value in etcd leave the host"
         ),
         extra_demands=deviations.HASH_ANNOTATIONS,
+        keeps_history=False,
+        covered_role=GateScope.CONTROL_PLANE,
+        uses_api=False,
     ),
     Gate(
         id="0.9",
@@ -157,5 +188,9 @@ GATES: tuple[Gate, ...] = (
         stop="verify on the controller BEFORE phases B and C; record each check with a date",
         queries=("controller.state",),
         about_cluster=False,
+        acceptable=True,
+        acceptable_before_restore=True,
+        keeps_history=False,
+        uses_api=False,
     ),
 )

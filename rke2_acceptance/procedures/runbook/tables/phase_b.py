@@ -1,9 +1,10 @@
 """Phase B, the first server."""
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
-from rke2_acceptance.procedures.runbook.tables import deviations
+from rke2_acceptance.procedures.runbook.tables import deviations, symptoms
 
 _SECTION = "Validation gate B"
 _STOP_B = (
@@ -25,6 +26,8 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "The API's certificate must be valid for the VIP, because clients verify it."
         ),
+        keeps_history=False,
+        symptom_of=(Cause.ENDPOINT_DOWN,),
     ),
     Gate(
         id="B.2",
@@ -39,6 +42,9 @@ GATES: tuple[Gate, ...] = (
             "keepalived must not restart while it is watched, because a crash-looping unit is "
             "active most of the time."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.KEEPALIVED_DOWN.on(),),
     ),
     Gate(
         id="B.3",
@@ -53,6 +59,8 @@ GATES: tuple[Gate, ...] = (
             "The VIP must stay where it is, and no worker may have it, because either fault "
             "breaks connections to the API."
         ),
+        acceptable=True,
+        keeps_history=False,
     ),
     Gate(
         id="B.4",
@@ -63,6 +71,9 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_B,
         queries=("network.ping_vip",),
         requires=frozenset({Part.KEEPALIVED}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.VIP_UNASSIGNED,),
     ),
     Gate(
         id="B.5",
@@ -77,6 +88,8 @@ GATES: tuple[Gate, ...] = (
         queries=("etcd.membership", "rke2.applied_servers"),
         deviation=deviations.ETCDCTL,
         extra_demands=deviations.HEALTHY_VOTERS,
+        keeps_history=False,
+        symptom_of=symptoms.ETCD,
     ),
     Gate(
         id="B.6",
@@ -87,6 +100,9 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_B,
         queries=("nodes.via_kubectl",),
         examines_nodes=True,
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.REGISTRATION,
     ),
     Gate(
         id="B.7",
@@ -102,6 +118,10 @@ GATES: tuple[Gate, ...] = (
             "and only root may be able to change the check script, or failover would be broken or "
             "unsafe."
         ),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.CONTROL_PLANE,
+        symptom_of=(Cause.KEEPALIVED_ABSENT.on(),),
     ),
     Gate(
         id="B.8",
@@ -111,5 +131,8 @@ GATES: tuple[Gate, ...] = (
         section="0 item 7; Phase B",
         stop=_STOP_B,
         queries=("rke2.applied_servers", "rke2.configuration", "rke2.fixed_settings"),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.CONTROL_PLANE,
     ),
 )

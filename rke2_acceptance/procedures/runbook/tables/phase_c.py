@@ -1,9 +1,11 @@
 """Phase C, quorum."""
 
+from rke2_acceptance.cluster.inventory import drill_targets
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
-from rke2_acceptance.procedures.runbook.tables import deviations
+from rke2_acceptance.procedures.runbook.tables import deviations, symptoms
 
 _SECTION = "Validation gate C"
 _STOP_C = (
@@ -27,6 +29,13 @@ GATES: tuple[Gate, ...] = (
             "The members must be healthy voters of one cluster, have no alarm and accept new "
             "connections from each other, or stopping one could cost the quorum."
         ),
+        keeps_history=False,
+        symptom_of=symptoms.ETCD,
+        on_existing_cluster={
+            "title": "every etcd server has one started voting member, all alive, in one cluster",
+            "short_title": "etcd: {members}, all alive",
+            "stop": "a member is missing, unexpected, a learner or unreachable",
+        },
     ),
     Gate(
         id="C.2",
@@ -42,6 +51,13 @@ GATES: tuple[Gate, ...] = (
             "The API's certificate must be valid for the VIP, and the servers must accept new "
             "connections from each other, or clients and restarted servers could not connect."
         ),
+        keeps_history=False,
+        symptom_of=(Cause.ENDPOINT_DOWN,),
+        on_existing_cluster={
+            "title": "/readyz at the API endpoint is ok",
+            "short_title": "the API is ready",
+            "stop": "/readyz fails",
+        },
     ),
     Gate(
         id="C.3",
@@ -58,6 +74,14 @@ GATES: tuple[Gate, ...] = (
             "keepalived must not crash-loop, and the VIP must stay on one server, or connections "
             "to the API would break."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.KEEPALIVED_DOWN.on(),),
+        on_existing_cluster={
+            "title": "keepalived is active on each API server and exactly one holds the VIP",
+            "stop": "keepalived is not active, or the VIP is not on exactly one server",
+            "scope": GateScope.API_SERVER,
+        },
     ),
     Gate(
         id="C.4",
@@ -68,6 +92,14 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_C,
         queries=("nodes.via_kubectl",),
         examines_nodes=True,
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.REGISTRATION,
+        on_existing_cluster={
+            "title": "the servers are registered as in the inventory",
+            "short_title": "",
+            "stop": "a server is not registered, or differs from the inventory",
+        },
     ),
     Gate(
         id="C.5",
@@ -81,6 +113,12 @@ GATES: tuple[Gate, ...] = (
         needs_authorization=True,
         depends_on=("C.1", "C.2", "C.3", "C.4"),
         requires=frozenset({Part.KEEPALIVED}),
+        keeps_history=False,
+        on_existing_cluster={
+            "title": "VIP failover: another server takes the VIP, and keepalived recovers",
+            "stop": "the API fails during the failover",
+            "find_refusal": drill_targets.find_reason_to_omit_failover,
+        },
     ),
     Gate(
         id="C.6",
@@ -94,6 +132,15 @@ GATES: tuple[Gate, ...] = (
         needs_authorization=True,
         depends_on=("C.1", "C.2", "C.3", "C.4"),
         deviation=deviations.ONE_OUTAGE_ALLOWED,
+        stops_server=True,
+        runs_with_workers=True,
+        keeps_history=False,
+        on_existing_cluster={
+            "title": "one server stopped: the API stays available",
+            "short_title": "one server stopped",
+            "stop": "the API fails while one server is stopped",
+            "find_refusal": drill_targets.find_reason_to_omit_server_stop,
+        },
     ),
     Gate(
         id="C.7",
@@ -102,6 +149,13 @@ GATES: tuple[Gate, ...] = (
         section=f"{_SECTION}, CP workload check",
         stop=_STOP_C,
         queries=("nodes.via_kubectl",),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.REGISTRATION,
+        on_existing_cluster={
+            "title": "the taints of each server are recorded",
+            "stop": "a server is not registered",
+        },
     ),
     Gate(
         id="C.8",
@@ -116,5 +170,11 @@ GATES: tuple[Gate, ...] = (
             "competes with etcd, unless it is static, belongs to a DaemonSet or tolerates the "
             "servers' taint outside the platform's namespace."
         ),
+        acceptable=True,
+        keeps_history=False,
+        on_existing_cluster={
+            "title": "no workload runs on a server",
+            "stop": "a workload runs on a server",
+        },
     ),
 )

@@ -1,8 +1,10 @@
 """Phase D, workers join."""
 
 from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import symptoms
 
 _SECTION = "Phase D, platform workers join"
 _STOP_JOIN = (
@@ -33,6 +35,9 @@ GATES: tuple[Gate, ...] = (
             "The agent must not crash-loop, and the node must have its InternalIP, or the API "
             "could not reach its kubelet."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.RKE2_DOWN.on(), *symptoms.REGISTRATION),
     ),
     Gate(
         id="D.2",
@@ -43,6 +48,9 @@ GATES: tuple[Gate, ...] = (
         stop=_STOP_JOIN,
         reads="from the Kubernetes API: the labels of all nodes",
         requires=frozenset({Part.AGENTS, Part.WORKER_LABEL}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.REGISTRATION,
     ),
     Gate(
         id="D.3",
@@ -53,6 +61,9 @@ GATES: tuple[Gate, ...] = (
         stop="a server without the taint accepts ordinary workloads; do not join the workers yet",
         reads="from the Kubernetes API: the taints of all nodes",
         requires=frozenset({Part.SERVER_TAINT}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.REGISTRATION,
     ),
     Gate(
         id="D.4",
@@ -64,6 +75,9 @@ GATES: tuple[Gate, ...] = (
         reads="on {node}, as root: the type, owner, mode and size of kubelet.kubeconfig",
         scope=GateScope.WORKER,
         requires=frozenset({Part.AGENTS}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.REGISTRATION,
     ),
     Gate(
         id="D.5",
@@ -79,6 +93,9 @@ GATES: tuple[Gate, ...] = (
             "The node must stay Ready and renew its Lease, because a dead node is still listed as "
             "Ready for a while."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.READINESS,
     ),
     Gate(
         id="D.6",
@@ -89,5 +106,8 @@ GATES: tuple[Gate, ...] = (
         reads="from the Kubernetes API: the taints of {node}, until it has none",
         scope=GateScope.WORKER,
         requires=frozenset({Part.AGENTS}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(*symptoms.READINESS, "D.5 {node}"),
     ),
 )

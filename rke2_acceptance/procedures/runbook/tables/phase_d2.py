@@ -1,8 +1,12 @@
 """Phase D2, full validation: nodes and components, temporary pods, and Cilium with Hubble."""
 
+from typing import Any
+
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import symptoms
 
 _SECTION = "Phase D2, built-in gates"
 _CILIUM_SECTION = "Phase D2, full Cilium acceptance"
@@ -14,6 +18,9 @@ _STOP_PODS = (
 _PODS_SECTION = "Phase D2"
 _STOP_DNS = "DNS gate failing (zero parsed answers, or any answer outside 10.68.0.0/16)"
 _SANDBOX_DEVIATION = "the pods run in a temporary namespace, which is deleted with them"
+_GENERIC_STOP_PODS = "the pods are missing, or not all of them are Running and Ready"
+_GENERIC_STOP_DNS = "there is no answer, or an answer is outside the service network"
+_GENERIC_STOP_HUBBLE = "Hubble shows no flows, or misses a node"
 
 POD_GATES: tuple[Gate, ...] = (
     Gate(
@@ -30,6 +37,10 @@ POD_GATES: tuple[Gate, ...] = (
             f"{_SANDBOX_DEVIATION}; the gate judges the DNS answers, not the exit status, because "
             "nslookup exits 1 if any one record type is not found"
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.COREDNS, Cause.TUNNEL_BLOCKED),
+        on_existing_cluster={"stop": _GENERIC_STOP_DNS},
     ),
     Gate(
         id="D2.dns-utils",
@@ -46,6 +57,10 @@ POD_GATES: tuple[Gate, ...] = (
             "with a dot, so `nslookup kubernetes.default` fails on a healthy cluster; the gate "
             "checks the FQDN, and only records the result for the short name"
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.COREDNS, "D2.dns"),
+        on_existing_cluster={"stop": _GENERIC_STOP_DNS},
     ),
     Gate(
         id="D2.sched",
@@ -62,6 +77,13 @@ POD_GATES: tuple[Gate, ...] = (
         extra_demands=(
             "A pod without a selector also lands on a worker, or workloads would compete with etcd."
         ),
+        acceptable=True,
+        keeps_history=False,
+        on_existing_cluster={
+            "title": "a new pod is scheduled on a node that may run workloads",
+            "short_title": "pods are scheduled",
+            "stop": "a pod stays Pending, or lands on a node that may not run workloads",
+        },
     ),
     Gate(
         id="D2.netpol",
@@ -76,6 +98,9 @@ POD_GATES: tuple[Gate, ...] = (
             "Hubble must show the drop, because a probe that merely fails proves nothing"
         ),
         requires=frozenset({Part.NETWORK_POLICY}),
+        acceptable=True,
+        keeps_history=False,
+        causes_if_inconclusive=(Cause.CILIUM_AGENT, Cause.TUNNEL_BLOCKED),
     ),
 )
 
@@ -105,6 +130,11 @@ CILIUM_GATES: tuple[Gate, ...] = (
             "The tunnel reaches every node, because E.5 ran before the workers joined, and "
             "Cilium's rollout is complete, so that the tested pods are the final ones."
         ),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=(Cause.CILIUM_ABSENT,),
+        on_existing_cluster={"stop": "`cilium status` reports an error, or a node has no agent"},
     ),
     Gate(
         id="D2.connectivity",
@@ -127,6 +157,15 @@ CILIUM_GATES: tuple[Gate, ...] = (
             "No other test is running or has left policies, which would falsify the result, and "
             "no Cilium agent restarts during the test."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(
+            Cause.GATEWAY_DOWN,
+            Cause.CILIUM_AGENT,
+            Cause.COREDNS,
+            Cause.TUNNEL_BLOCKED,
+        ),
+        on_existing_cluster={"stop": "the connectivity test fails"},
     ),
     Gate(
         id="D2.hubble",
@@ -142,6 +181,11 @@ CILIUM_GATES: tuple[Gate, ...] = (
         ),
         requires=frozenset({Part.CILIUM, Part.CILIUM_CLI, Part.HUBBLE}),
         extra_demands=("The relay reaches every node, or Hubble would miss that node's flows."),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=symptoms.HUBBLE,
+        on_existing_cluster={"stop": _GENERIC_STOP_HUBBLE},
     ),
     Gate(
         id="D2.flows",
@@ -155,6 +199,10 @@ CILIUM_GATES: tuple[Gate, ...] = (
             "value, so the newest flows of each node are requested as JSON"
         ),
         requires=frozenset({Part.CILIUM, Part.CILIUM_CLI, Part.HUBBLE}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.HUBBLE,
+        on_existing_cluster={"stop": _GENERIC_STOP_HUBBLE},
     ),
 )
 
@@ -164,8 +212,7 @@ def _build_component_gate(
     title: str,
     *parts: Part,
     component: str,
-    queries: tuple[str, ...] = (),
-    extra_demands: str = "",
+    **fields: Any,
 ) -> Gate:
     """Define a phase D2 gate that checks the pods of one system component."""
     return Gate(
@@ -174,10 +221,9 @@ def _build_component_gate(
         title=title,
         section=_SECTION,
         stop=_STOP_PODS,
-        queries=queries,
         reads=f"from the Kubernetes API: the pods of {component}, until they are Ready",
         requires=frozenset(parts),
-        extra_demands=extra_demands,
+        **fields,
     )
 
 
@@ -194,6 +240,11 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         extra_demands=(
             "Each node stays Ready and its RKE2 stays up, because a crash loop can look Ready."
         ),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=symptoms.READINESS,
+        on_existing_cluster={"stop": "a node is missing or unexpected, or does not stay Ready"},
     ),
     Gate(
         id="D2.labels",
@@ -203,24 +254,55 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         stop="a platform worker without the exact label, or the label on another node",
         reads="from the Kubernetes API: the labels of all nodes",
         requires=frozenset({Part.AGENTS, Part.WORKER_LABEL}),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=(*symptoms.REGISTRATION, "D2.nodes {node}"),
+        on_existing_cluster={
+            "title": "exactly the agents carry the worker label",
+            "stop": "an agent lacks the label, or another node has it",
+        },
     ),
-    _build_component_gate("D2.coredns", "CoreDNS is Running and Ready", component="CoreDNS"),
+    _build_component_gate(
+        "D2.coredns",
+        "CoreDNS is Running and Ready",
+        component="CoreDNS",
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.COREDNS.on(), *symptoms.POD),
+        on_existing_cluster={"stop": _GENERIC_STOP_PODS},
+    ),
     _build_component_gate(
         "D2.autoscaler",
         "the CoreDNS autoscaler is Running and Ready",
         component="the CoreDNS autoscaler",
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.POD,
+        on_existing_cluster={"stop": _GENERIC_STOP_PODS},
     ),
     _build_component_gate(
         "D2.metrics",
         "metrics-server is Running and Ready",
         Part.METRICS_SERVER,
         component="metrics-server",
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.POD,
+        on_existing_cluster={"stop": _GENERIC_STOP_PODS},
     ),
     _build_component_gate(
         "D2.operator",
         "at least two Cilium operators are Running and Ready",
         Part.CILIUM,
         component="the Cilium operator",
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.CILIUM_OPERATOR.on(), *symptoms.STATIC_POD, Cause.CILIUM_ABSENT),
+        on_existing_cluster={
+            "title": "the Cilium operators are Running and Ready",
+            "stop": _GENERIC_STOP_PODS,
+        },
     ),
     _build_component_gate(
         "D2.relay",
@@ -228,6 +310,10 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         Part.CILIUM,
         Part.HUBBLE,
         component="Hubble relay",
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.HUBBLE_RELAY.on(), *symptoms.POD),
+        on_existing_cluster={"stop": _GENERIC_STOP_PODS},
     ),
     _build_component_gate(
         "D2.agents",
@@ -236,12 +322,22 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         queries=("rollouts.cilium",),
         component="the Cilium agent",
         extra_demands="Cilium's rollout is complete, so that the tested pods are the final ones.",
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=symptoms.POD,
+        on_existing_cluster={"stop": _GENERIC_STOP_PODS},
     ),
     _build_component_gate(
         "D2.kube-proxy",
         "exactly one kube-proxy is Running and Ready on each node",
         Part.KUBE_PROXY,
         component="kube-proxy",
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=symptoms.STATIC_POD,
+        on_existing_cluster={"stop": _GENERIC_STOP_PODS},
     ),
     Gate(
         id="D2.ciliumnodes",
@@ -258,6 +354,11 @@ BUILT_IN_GATES: tuple[Gate, ...] = (
         ),
         requires=frozenset({Part.CILIUM}),
         extra_demands=("No pod CIDRs overlap, because two pods could get the same address."),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=(*symptoms.AGENT, Cause.CILIUM_ABSENT),
+        on_existing_cluster={"stop": "a node has no CiliumNode, or a pod CIDR is wrong"},
     ),
 )
 

@@ -1,8 +1,10 @@
 """Phase E, Cilium install."""
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import symptoms
 
 _SECTION = "Validation gate E"
 _STOP_E = (
@@ -28,6 +30,10 @@ GATES: tuple[Gate, ...] = (
             "would be applied unreviewed. No snapshot or other kubeconfig remains in /tmp, "
             "because they contain secrets."
         ),
+        acceptable=True,
+        precedes_change=True,
+        keeps_history=False,
+        uses_api=False,
     ),
     Gate(
         id="E.1",
@@ -48,6 +54,11 @@ GATES: tuple[Gate, ...] = (
             "installed"
         ),
         requires=frozenset({Part.CILIUM}),
+        acceptable=True,
+        partly_attested=True,
+        precedes_change=True,
+        survives_restore=True,
+        keeps_history=False,
     ),
     Gate(
         id="E.2",
@@ -69,6 +80,9 @@ GATES: tuple[Gate, ...] = (
             "runbook looks for"
         ),
         requires=frozenset({Part.CILIUM, Part.CILIUM_CLI}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(*symptoms.AGENT, Cause.CILIUM_ABSENT),
     ),
     Gate(
         id="E.3",
@@ -87,6 +101,9 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "No server keeps the taint agent-not-ready, because it keeps new pods away."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(*symptoms.AGENT, Cause.CILIUM_ABSENT),
     ),
     Gate(
         id="E.4",
@@ -97,6 +114,9 @@ GATES: tuple[Gate, ...] = (
         reads="from the Kubernetes API: the pods of the Cilium operator, until they are Ready",
         depends_on=_BASTION_GATES,
         requires=frozenset({Part.CILIUM}),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.CILIUM_OPERATOR.on(), Cause.CILIUM_ABSENT),
     ),
     Gate(
         id="E.5",
@@ -119,6 +139,10 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "Cilium's health checking is on, because the gate cannot test the tunnel without it."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.REGISTRATION,
+        causes_if_inconclusive=(Cause.CILIUM_AGENT.on(), "E.3 {node}"),
     ),
     Gate(
         id="E.6",
@@ -136,6 +160,10 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "Each pod has its own address in its node's range, or its traffic would go elsewhere."
         ),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=(Cause.CILIUM_AGENT.on(), Cause.CILIUM_ABSENT),
     ),
     Gate(
         id="E.7",
@@ -156,5 +184,8 @@ GATES: tuple[Gate, ...] = (
             "No Helm operation or rollout is unfinished, so that the tested pods are the final "
             "ones, and Cilium's pool has a range for every node, so that the workers can join."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.CILIUM_ABSENT,),
     ),
 )

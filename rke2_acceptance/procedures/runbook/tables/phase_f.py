@@ -1,8 +1,10 @@
 """Phase F, Ceph: the gateway's interface (F0) and the route to the monitors (F1)."""
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
+from rke2_acceptance.procedures.runbook.tables import symptoms
 
 _F0_SECTION = "F0, tofu NIC change"
 _STOP_F0 = "plan shows any destroy; plan touches any other VM/resource; apply fails"
@@ -28,6 +30,9 @@ F0_GATES: tuple[Gate, ...] = (
             "The plan must be saved and complete, and change nothing else on the gateway, because "
             "all of the nodes' outbound traffic depends on that VM."
         ),
+        acceptable=True,
+        precedes_change=True,
+        uses_api=False,
     ),
     Gate(
         id="F0.apply",
@@ -43,6 +48,10 @@ F0_GATES: tuple[Gate, ...] = (
             "The attestation must quote the plan's SHA-256, so that no unchecked plan is signed "
             "off."
         ),
+        acceptable=True,
+        verifies_attestation=True,
+        attestation_topic="where the apply's output is kept, and the plan's SHA-256",
+        uses_api=False,
     ),
 )
 
@@ -76,6 +85,10 @@ F1_GATES: tuple[Gate, ...] = (
             "The attestation must name one address, and the gateway needs arping to probe it, "
             "because a duplicate address disrupts the Ceph network."
         ),
+        acceptable=True,
+        verifies_attestation=True,
+        attestation_topic="the gateway's address in the Ceph network, and who allocated it",
+        uses_api=False,
     ),
     Gate(
         id="F1.b",
@@ -86,6 +99,10 @@ F1_GATES: tuple[Gate, ...] = (
         stop=_STOP_F1,
         queries=("ceph_routing.config",),
         attested=True,
+        acceptable=True,
+        precedes_change=True,
+        attestation_topic="who installs the return route on the Ceph hosts, and how",
+        uses_api=False,
     ),
     Gate(
         id="F1.nat",
@@ -103,6 +120,8 @@ F1_GATES: tuple[Gate, ...] = (
             "No other table may translate the nodes' traffic to Ceph, because that would hide "
             "their addresses too."
         ),
+        acceptable=True,
+        uses_api=False,
     ),
     Gate(
         id="F1.f",
@@ -123,6 +142,9 @@ F1_GATES: tuple[Gate, ...] = (
             "The nodes' next hop must be the gateway itself, because replies would bypass another "
             "router."
         ),
+        acceptable=True,
+        covered_role=GateScope.WORKER,
+        uses_api=False,
     ),
     Gate(
         id="F1.c",
@@ -138,6 +160,9 @@ F1_GATES: tuple[Gate, ...] = (
             "contents of sets; the OSDs' ports 6800 to 7300 are evaluated too"
         ),
         extra_demands=("Some OSD ports must be forwarded, because otherwise every volume hangs."),
+        acceptable=True,
+        keeps_history=False,
+        uses_api=False,
     ),
     Gate(
         id="F1.d",
@@ -152,6 +177,10 @@ F1_GATES: tuple[Gate, ...] = (
             "an interface's effective setting is the greater of its value and that of `all`, "
             "not `default`; the drop counter is also compared"
         ),
+        acceptable=True,
+        keeps_history=False,
+        uses_api=False,
+        causes_if_inconclusive=(Cause.GATEWAY_DOWN, "F1.gw", "F1.ping"),
     ),
     Gate(
         id="F1.e",
@@ -173,6 +202,11 @@ F1_GATES: tuple[Gate, ...] = (
             "Larger packets must be rejected with an error, because silent drops make connections "
             "hang."
         ),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        uses_api=False,
+        symptom_of=symptoms.CEPH_PATH,
     ),
     Gate(
         id="F1.gw",
@@ -183,6 +217,9 @@ F1_GATES: tuple[Gate, ...] = (
         stop=_STOP_F1,
         queries=("ceph_routing.config", "routes.on_gateway", "routes.interfaces"),
         depends_on=("F0.apply",),
+        acceptable=True,
+        keeps_history=False,
+        uses_api=False,
     ),
     Gate(
         id="F1.ping",
@@ -194,6 +231,11 @@ F1_GATES: tuple[Gate, ...] = (
         queries=("ceph_routing.config", "ping.to_monitors"),
         depends_on=("F0.apply",),
         deviation=_ALL_NODES_DEVIATION,
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        uses_api=False,
+        symptom_of=symptoms.CEPH_ROUTE,
     ),
     Gate(
         id="F1.trace",
@@ -210,6 +252,11 @@ F1_GATES: tuple[Gate, ...] = (
             "three probes are sent at a time, since a monitor may rate-limit its "
             "replies; tracepath is used where traceroute gives no usable result"
         ),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        uses_api=False,
+        symptom_of=symptoms.CEPH_PATH,
     ),
     Gate(
         id="F1.3300",
@@ -221,6 +268,11 @@ F1_GATES: tuple[Gate, ...] = (
         queries=("ceph_routing.config", "tcp_probe.msgr2"),
         depends_on=("F0.apply",),
         deviation=_NETCAT_DEVIATION,
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        uses_api=False,
+        symptom_of=symptoms.CEPH_PATH,
     ),
     Gate(
         id="F1.6789",
@@ -232,6 +284,11 @@ F1_GATES: tuple[Gate, ...] = (
         queries=("ceph_routing.config", "tcp_probe.msgr1"),
         depends_on=("F0.apply",),
         deviation=_NETCAT_DEVIATION,
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        uses_api=False,
+        symptom_of=symptoms.CEPH_PATH,
     ),
 )
 

@@ -1,6 +1,7 @@
 """Phase F, Ceph: the CSI driver and the first volume (F2)."""
 
-from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
 from rke2_acceptance.procedures.runbook.tables import deviations
 from rke2_acceptance.procedures.runbook.tables.phase_f import F1_GATES
@@ -34,6 +35,8 @@ GATES: tuple[Gate, ...] = (
             "match` ignores a server that has none"
         ),
         extra_demands=deviations.HASH_ANNOTATIONS,
+        partly_attested=True,
+        precedes_change=True,
     ),
     Gate(
         id="F2.pre",
@@ -62,6 +65,12 @@ GATES: tuple[Gate, ...] = (
             "the settings are read on the workstation or on the bastion, whichever main is ahead; "
             "with `names.rbd_host`, they are also compared with Ceph's own maps"
         ),
+        acceptable=True,
+        also_attested=True,
+        precedes_change=True,
+        keeps_history=False,
+        attestation_topic="the fsid that `ceph fsid` prints, and the name of the dedicated pool",
+        symptom_of=(Cause.GATEWAY_DOWN,),
     ),
     Gate(
         id="F2.enc-ii",
@@ -77,6 +86,7 @@ GATES: tuple[Gate, ...] = (
             "`env`; after a CLEANUP STOP, you can attest that you rotated the Ceph key, but never "
             "that the Secret is encrypted"
         ),
+        keeps_history=False,
     ),
     Gate(
         id="F2.pods",
@@ -93,6 +103,10 @@ GATES: tuple[Gate, ...] = (
             "Every worker needs a node plugin to mount volumes, and the rollout must be complete, "
             "so that the tested pods are the configured ones."
         ),
+        acceptable=True,
+        keeps_history=False,
+        covered_role=GateScope.WORKER,
+        symptom_of=(Cause.RKE2_DOWN.on(), Cause.UNREGISTERED.on()),
     ),
     Gate(
         id="F2.class",
@@ -107,6 +121,8 @@ GATES: tuple[Gate, ...] = (
             "expects the image to leave that pool, and must name the Secret that expansion needs."
         ),
         depends_on=_ENCRYPTION_GATES,
+        acceptable=True,
+        keeps_history=False,
     ),
     Gate(
         id="F2.bound",
@@ -120,6 +136,8 @@ GATES: tuple[Gate, ...] = (
         extra_demands="The volume must be new, because an existing one does not test the driver.",
         verdict_reusable=False,
         deviation=_SANDBOX_DEVIATION,
+        keeps_history=False,
+        symptom_of=(Cause.GATEWAY_DOWN,),
     ),
     Gate(
         id="F2.b",
@@ -132,6 +150,7 @@ GATES: tuple[Gate, ...] = (
         extra_demands="The mount must be an RBD device, because the data is otherwise not in Ceph.",
         verdict_reusable=False,
         deviation=f"{_SANDBOX_DEVIATION}; the written data is read back from a mounted RBD device",
+        keeps_history=False,
     ),
     Gate(
         id="F2.c",
@@ -144,6 +163,7 @@ GATES: tuple[Gate, ...] = (
         depends_on=(*_ENCRYPTION_GATES, "F2.b"),
         verdict_reusable=False,
         deviation=_SANDBOX_DEVIATION,
+        keeps_history=False,
     ),
     Gate(
         id="F2.d",
@@ -171,6 +191,7 @@ GATES: tuple[Gate, ...] = (
             "the image's name and a command for Ceph's owner, and a person then attests that the "
             "image is gone, which stands for as long as the clusterID and the pool are the same"
         ),
+        acceptable=True,
     ),
     Gate(
         id="F2.e",
@@ -187,5 +208,7 @@ GATES: tuple[Gate, ...] = (
             "restart, because `kubectl logs deploy/…` shows only one pod's first container, and "
             "the driver logs its errors in another"
         ),
+        acceptable=True,
+        keeps_history=False,
     ),
 )

@@ -1,8 +1,9 @@
 """Phase G, Argo CD."""
 
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.runbook.phases import Phase
-from rke2_acceptance.procedures.runbook.tables import deviations
+from rke2_acceptance.procedures.runbook.tables import deviations, symptoms
 
 _SECTION = "Phase G, Argo CD"
 _PORT_FORWARD_DEVIATION = (
@@ -23,6 +24,9 @@ GATES: tuple[Gate, ...] = (
             "the runbook's list omits notifications-controller, although its evidence (7/7) "
             "counts it, so six Deployments and the controller's StatefulSet are checked by name"
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=symptoms.READINESS,
     ),
     Gate(
         id="G.2",
@@ -35,6 +39,9 @@ GATES: tuple[Gate, ...] = (
             "the tools append build metadata to the version, so only the part before the `+` is "
             f"compared; {_PORT_FORWARD_DEVIATION}"
         ),
+        acceptable=True,
+        keeps_history=False,
+        causes_if_inconclusive=symptoms.ARGOCD_SERVER,
     ),
     Gate(
         id="G.3",
@@ -53,6 +60,8 @@ GATES: tuple[Gate, ...] = (
             "completed rotation; the hash annotations are also counted"
         ),
         extra_demands=deviations.HASH_ANNOTATIONS,
+        partly_attested=True,
+        precedes_change=True,
     ),
     Gate(
         id="G.4",
@@ -73,6 +82,7 @@ GATES: tuple[Gate, ...] = (
             "The initial admin password must be encrypted too, because it gives access to the "
             "cluster."
         ),
+        keeps_history=False,
     ),
     Gate(
         id="G.5",
@@ -91,6 +101,10 @@ GATES: tuple[Gate, ...] = (
             "expired token; the root Application's project must be allowed to use the repository,"
             " and no repository's URL may expose a credential."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=(Cause.GATEWAY_DOWN,),
+        causes_if_inconclusive=symptoms.ARGOCD_SERVER,
     ),
     Gate(
         id="G.6",
@@ -105,6 +119,9 @@ GATES: tuple[Gate, ...] = (
             "have no error or pending deletion, because it can stay Synced and Healthy despite "
             "these."
         ),
+        acceptable=True,
+        keeps_history=False,
+        causes_if_inconclusive=symptoms.ARGOCD_CONTROLLER,
     ),
     Gate(
         id="G.7",
@@ -118,6 +135,9 @@ GATES: tuple[Gate, ...] = (
             "The last sync of the current commit must not have failed, because Argo CD then stops "
             "healing drift."
         ),
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=("G.6",),
     ),
     Gate(
         id="G.8",
@@ -127,6 +147,9 @@ GATES: tuple[Gate, ...] = (
         section=f"{_SECTION}, first app sync, steps 18-19",
         stop="no namespace: the sync did not run with CreateNamespace=true",
         reads="from the Kubernetes API: the namespace that the sync creates",
+        acceptable=True,
+        keeps_history=False,
+        symptom_of=("G.6", "G.7"),
     ),
     Gate(
         id="G.9",
@@ -149,6 +172,8 @@ GATES: tuple[Gate, ...] = (
             "The root Application or a self-healing child must manage a ConfigMap, because "
             "editing another kind of object could destroy data."
         ),
+        acceptable=True,
+        keeps_history=False,
     ),
     Gate(
         id="G.10",
@@ -165,5 +190,8 @@ GATES: tuple[Gate, ...] = (
             "the runbook's awk rule is applied to the manifest's marker lines, so that no file "
             "is written to /tmp"
         ),
+        acceptable=True,
+        precedes_change=True,
+        keeps_history=False,
     ),
 )

@@ -1,10 +1,12 @@
 """Phase W, worker lifecycle."""
 
+from rke2_acceptance.cluster.inventory import drill_targets
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.procedures.model.gate import Gate
 from rke2_acceptance.procedures.runbook.phases import Phase
 
 _SECTION = "Phase W, worker lifecycle drill"
+_SAFE_FOR_AGENT_DRILLS = ("D2.nodes", "D2.coredns")
 
 GATES: tuple[Gate, ...] = (
     Gate(
@@ -29,6 +31,19 @@ GATES: tuple[Gate, ...] = (
             "Beforehand, all workers are schedulable, and each pod to evict has a controller "
             "whose replicas are Ready, so that the drain takes no workload down for good."
         ),
+        acceptable=True,
+        keeps_history=False,
+        on_existing_cluster={
+            "title": (
+                "a drained agent is emptied, its pods come back elsewhere, and it is uncordoned"
+            ),
+            "short_title": "drain of an agent",
+            "stop": (
+                "the drain hangs on a pod that cannot be evicted, or the node stays unschedulable"
+            ),
+            "depends_on": _SAFE_FOR_AGENT_DRILLS,
+            "find_refusal": drill_targets.find_reason_to_omit_drain,
+        },
     ),
     Gate(
         id="W-2",
@@ -49,5 +64,14 @@ GATES: tuple[Gate, ...] = (
             "rke2-agent is enabled, or it would not start again, and the node keeps its machine "
             "ID and Node object, or it was replaced instead of rebooted."
         ),
+        acceptable=True,
+        keeps_history=False,
+        on_existing_cluster={
+            "title": "a rebooted agent becomes and stays Ready",
+            "short_title": "reboot of an agent",
+            "stop": "the node does not become Ready, or does not stay Ready",
+            "depends_on": (*_SAFE_FOR_AGENT_DRILLS, "W-1"),
+            "find_refusal": drill_targets.find_reboot_refusal,
+        },
     ),
 )

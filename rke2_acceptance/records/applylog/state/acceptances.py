@@ -98,7 +98,7 @@ def _check_gate(gate: Gate, log: LogState, graph: TaskGraph) -> Iterator[str]:
     if gate.id in graph.left_out:
         yield f"it does not apply to this cluster ({graph.left_out[gate.id]})."
     step = find_restore_step(graph)
-    allowed = graph.rules.acceptable_before_restore
+    allowed = graph.procedure.ids_acceptable_before_restore
     if (
         step
         and gate.phase.position < step.position
@@ -133,7 +133,7 @@ def _check_record(gate: Gate, record: GateRecord, log: LogState) -> Iterator[str
     if gate.about_cluster and (record.identity is None or current.unidentified_line):
         yield "the cluster could not be identified. Run the gate again once a server responds."
     lacks_attestation = not _ATTESTATION_CODES.isdisjoint(get_finding_codes(record))
-    if lacks_attestation and gate.id in log.rules.verified_attestations:
+    if lacks_attestation and gate.verifies_attestation:
         yield (
             "it checks nothing without a valid attestation. Run it with "
             f"--gate={gate.id} --attest='{gate.id}=TEXT' instead."

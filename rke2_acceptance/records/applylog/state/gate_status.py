@@ -287,7 +287,7 @@ class StatusEvaluator:
         )
         statuses = (
             self.get_status(gate_id)
-            for gate_id in self._rules.covered_roles
+            for gate_id in self._graph.procedure.ids_covering_a_role
             if gate_id in prerequisites
         )
         return [
@@ -321,7 +321,8 @@ class StatusEvaluator:
 
         Release 0.1 did not record them for every such gate.
         """
-        record, role = status.record, self._rules.covered_roles[status.gate.id]
+        record = status.record
+        role = status.gate.covered_role
         if not (record and status.is_satisfied and role is gates.GateScope.WORKER):
             return False
         joined = (self._current.join_seqs.get(name, 0) for name in self._nodes.get(role.value, ()))
@@ -346,7 +347,8 @@ class StatusEvaluator:
 
     def _list_uncovered_nodes(self, gate: Gate, record: GateRecord) -> list[str]:
         """Return the nodes that the gate must cover now but did not cover when it ran."""
-        role, current = self._rules.covered_roles.get(gate.id), self._current
+        role = gate.covered_role
+        current = self._current
         if role is None:
             return []
         covered = parse_name_set(record.facts.get("covered", record.facts.get("applied")))

@@ -134,8 +134,8 @@ class LogExcerpt:
             self._unsettled_runs.setdefault(line.run, ([], [])),
             line.fields.get,
         )
-        gate_id = str(get_field("gate")) if line.kind is LineKind.GATE else ""
-        needs_full_history = gate_id in gates.get_rules(gate_id).full_history_gates
+        gate = gates.find_gate(str(get_field("gate"))) if line.kind is LineKind.GATE else None
+        needs_full_history = gate is not None and gate.keeps_history
         is_decision = line.kind is LineKind.LATCH or ACCEPTED_LINES_FIELD in line.fields
         if line.seq == 1 or is_decision or needs_full_history:
             self._retained[line.seq] = ends, [line]

@@ -221,8 +221,9 @@ class ValidRecords:
         """Remember the record's hazards, so that a later inconclusive result cannot hide them."""
         has_passed = record.measured_verdict.satisfies_dependents
         is_complete = record.measured_verdict is Verdict.FAIL and "unchecked" not in record.found
+        gate = gates.find_gate(record.gate)
         # With another attestation, such a gate has measured something else.
-        is_comparable = record.gate not in gates.get_rules(record.gate).verified_attestations
+        is_comparable = not (gate and gate.verifies_attestation)
         if not has_passed and (hazards := list_hazards(record)):
             self.hazards[record.key] = hazards
         elif has_passed or (is_complete and is_comparable):

@@ -34,7 +34,7 @@ from rke2_acceptance.records.applylog.state.gate_status import (
     list_gate_statuses,
 )
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
-from rke2_acceptance.records.applylog.state.log_state import LoggedCluster
+from rke2_acceptance.records.applylog.state.logged_cluster import LoggedCluster
 from rke2_acceptance.records.report import layout, run_summary
 from rke2_acceptance.records.report.advice import (
     get_advice,

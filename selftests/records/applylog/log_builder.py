@@ -28,6 +28,7 @@ def build_record(key, verdict=Verdict.PASS, summary="as the runbook asks", **mor
 @dataclass
 class LogBuilder:
     lines: list[LogLine] = field(default_factory=list)
+    now: datetime = AT
 
     @property
     def log(self):
@@ -35,7 +36,9 @@ class LogBuilder:
 
     def add(self, kind, run="one", **fields):
         head = self.lines[-1].head if self.lines else EMPTY_HEAD
-        self.lines.append(LogLine.from_previous(head, at=AT, run=run, kind=kind, fields=fields))
+        self.lines.append(
+            LogLine.from_previous(head, at=self.now, run=run, kind=kind, fields=fields)
+        )
         return self
 
     def bind(self, identity=IDENTITY, **more):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.procedures.gates import GATES, get_gate, get_transitive_prerequisites
+from rke2_acceptance.procedures.gates import GATES, get_gate
 from rke2_acceptance.procedures.runbook.bring_up import DONE_CRITERIA
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import done_progress
@@ -95,17 +95,10 @@ def test_complete_apply_is_done_and_lists_its_gaps(applied):
 @pytest.mark.thorough
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
 @pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
-def test_failing_gate_invalidates_only_its_dependents(applied, gate, verdict):
+def test_failing_gate_reopens_only_its_own_rows(applied, gate, verdict):
     failed_key = list_record_keys(gate)[-1]
-    first, *stale = get_unsatisfied(applied.decide(failed_key, verdict)).values()
-    assert first.key == failed_key
-    for proof in stale:
-        assert gate.id in get_transitive_prerequisites(proof.gate)
-        assert proof.note == f"it needs {failed_key}, which is {verdict} now"
-    assert (
-        f"{failed_key} {verdict}"
-        in format_done(applied).split(f"\nNOT complete: {len(stale) + 1} open")[1]
-    )
+    assert list(get_unsatisfied(applied.decide(failed_key, verdict))) == [failed_key]
+    assert f"{failed_key} {verdict}" in format_done(applied).split("\nNOT complete: 1 open")[1]
     assert get_unsatisfied(applied.decide(failed_key, "BLOCKED")), (
         "a gate that did not run changes nothing"
     )
@@ -128,11 +121,11 @@ def test_measured_gate_cannot_be_attested_or_deferred(applied, verdict):
 def test_drift_check_is_deferred_only_while_nothing_can_drift(applied, resources):
     for verdict in ("PASS", "FAIL", "PASS"):
         applied.decide("G.6", verdict, application={"resources": resources})
-        due = resources == 3 or verdict == "FAIL"
+        due = resources == 3
         assert get_unmet_rows(applied)[DRIFT] is (
             CriterionState.UNMET if due else CriterionState.DEFERRED
         )
-        assert bool(get_unsatisfied(applied)) is due
+        assert bool(get_unsatisfied(applied)) is (due or verdict == "FAIL")
     assert not get_unsatisfied(applied.decide("G.9", "DEFERRED")), "nothing is managed any more"
 
 

@@ -28,11 +28,12 @@ def satisfied_or_reason(story, key):
     return status.is_satisfied or status.invalid_reason
 
 
-def test_failed_prerequisite_invalidates_a_pass(story):
+def test_pass_is_still_evidence_but_unblocks_nothing_while_a_prerequisite_fails(story):
     assert satisfied_or_reason(story.decide("B.3").decide("C.1"), "C.1") is True
-    assert (
-        satisfied_or_reason(story.decide("B.3", "FAIL"), "C.1") == "it needs B.3, which is FAIL now"
-    )
+    status = get_status(story.decide("B.3", "FAIL"), "C.1")
+    assert status.invalid_reason == "it needs B.3, which is FAIL now"
+    assert not status.is_satisfied
+    assert status.counts_as_done
 
 
 def test_another_cluster_invalidates_a_pass(story):

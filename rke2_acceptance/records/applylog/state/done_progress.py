@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime
 from enum import StrEnum
 
 from rke2_acceptance.common.findings.verdicts import Verdict
@@ -13,7 +14,7 @@ from rke2_acceptance.records.applylog.describe import Attestation
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTES, StatusEvaluator
-from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.state.log_view import LogView
 from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
 from rke2_acceptance.records.applylog.state.restores import LoggedRestore
 
@@ -48,6 +49,13 @@ class GateEvidence:
     def has_failed(self) -> bool:
         """Return whether the gate's latest verdict is FAIL or UNKNOWN."""
         return self.record is not None and self.record.verdict in {Verdict.FAIL, Verdict.UNKNOWN}
+
+    @property
+    def lacks_own_pass(self) -> bool:
+        """Return whether the gate never ran, was only adopted, or did not pass."""
+        if self.record is None or self.record.adopted:
+            return True
+        return not self.record.measured_verdict.satisfies_dependents
 
     @property
     def shows_note(self) -> bool:
@@ -100,6 +108,8 @@ class DoneProgress:
     items: tuple[CriterionResult, ...]
     unsatisfied: tuple[GateEvidence, ...]
     newly_applicable: frozenset[str] = frozenset()  # These gates are due, but reopen no phase.
+    failing: tuple[GateEvidence, ...] = ()  # the open undos, then the gates that fail now
+    first_met_at: datetime | None = None  # when this cluster first met it
 
     @property
     def complete(self) -> bool:
@@ -121,7 +131,7 @@ class DoneProgress:
         }
 
 
-def compute_done_progress(log: LogState) -> DoneProgress:
+def compute_done_progress(log: LogView) -> DoneProgress:
     """Return how much of the Definition of Done the log shows to be met."""
     graph = log.build_graph()
     evaluator = StatusEvaluator(log, graph)
@@ -151,7 +161,11 @@ def compute_done_progress(log: LogState) -> DoneProgress:
         for proof in proofs
         if not proof.is_satisfied and (proof.gate not in replaced or proof.has_failed)
     ]
-    unsatisfied += [GateEvidence(record.key, record) for record in log.open_undos]
+    failing_gates = [
+        proof for proof in unsatisfied if proof.has_failed and proof.key in log.current.records
+    ]
+    open_problems = [GateEvidence(record.key, record) for record in log.open_undos]
+    unsatisfied += open_problems
     started = {record.gate for record in log.historical.records.values()}
     begun_phases = {gate.phase for gate in graph.gates if gate.id in started}
     newly_applicable = frozenset(
@@ -159,7 +173,20 @@ def compute_done_progress(log: LogState) -> DoneProgress:
         for gate in graph.gates
         if gate.phase in begun_phases and is_newly_applicable(gate, log, graph)
     )
-    return DoneProgress(items, tuple(unsatisfied), newly_applicable)
+    failing = (*open_problems, *failing_gates)
+    progress = DoneProgress(items, tuple(unsatisfied), newly_applicable, failing)
+    return replace(progress, first_met_at=_find_first_met_date(progress, log))
+
+
+def _find_first_met_date(progress: DoneProgress, log: LogView) -> datetime | None:
+    """Return when the Definition of Done was first met, which may have been in the latest run."""
+    if log.historical.done_at:
+        return log.historical.done_at
+    # The release that wrote the latest run did not ask for these gates.
+    excused_ids = progress.newly_applicable & log.progress.left_out_ids
+    open_ids = {proof.gate for proof in progress.unsatisfied}
+    was_met = progress.complete or (bool(open_ids) and open_ids <= excused_ids)
+    return log.progress.progressed_at if was_met else None
 
 
 def _count_restore(item: CriterionResult, restore: LoggedRestore) -> CriterionResult:

@@ -2,11 +2,12 @@
 
 Whether later gates may depend on a gate and whether it counts as done differ after a restore. Its
 reset invalidates what was read before, so nothing may depend on that, but the procedure may still
-count as done the gates that it does not repeat afterwards.
+count as done the gates that it does not repeat afterwards. They also differ while one of the gate's
+prerequisites fails.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Final
 
@@ -27,7 +28,7 @@ from rke2_acceptance.records.applylog.declarations import (
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.records.applylog.record import GateRecord, LogLine, parse_name_set
 from rke2_acceptance.records.applylog.restore import RESTORE_ID
-from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.state.log_view import LogView
 from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
 
 EDITED_NOTE: Final = "its code has changed since its PASS"
@@ -71,12 +72,13 @@ class GateStatus:
     @property
     def note(self) -> str | None:
         """Return what a reader must know besides the verdict, if anything."""
-        return self._edit_note or self.invalid_reason or self.caveat
+        return self._edit_note or self.caveat or self.invalid_reason
 
     @property
     def _edit_note(self) -> str | None:
         """Return how an edit of the gate's code weakens a verdict that counts, if one does."""
-        if not (self.record and self.is_satisfied) or self.caveat:
+        is_evidence = self.is_satisfied or (self.failed_prerequisite and self.counts_as_done)
+        if not (self.record and is_evidence) or self.caveat:
             return None
         if DIGEST_FACT in self.record.facts and not self.gate.is_declared:
             return _EDITED_BEFORE_NOTE
@@ -84,12 +86,12 @@ class GateStatus:
         return EDITED_NOTE if has_passed and has_other_code(self.gate, self.record) else None
 
 
-def list_gate_statuses(log: LogState) -> list[GateStatus]:
+def list_gate_statuses(log: LogView) -> list[GateStatus]:
     """Return the status of every gate according to the log, in running order."""
     return StatusEvaluator(log, log.build_graph()).list_statuses()
 
 
-def waits_for_restore(status: GateStatus, log: LogState) -> bool:
+def waits_for_restore(status: GateStatus, log: LogView) -> bool:
     """Return whether the gate was deferred, and the restore test would still invalidate it."""
     has_restore = log.rules.restore_gate in log.historical.records
     is_restore_ahead = not (has_restore or log.current.has_workers)
@@ -106,7 +108,7 @@ def _has_deferred_itself(gate: Gate, record: GateRecord | None) -> bool:
 class StatusEvaluator:
     """Decides whether logged verdicts still count, for gate ordering and for every report."""
 
-    def __init__(self, log: LogState, graph: TaskGraph) -> None:
+    def __init__(self, log: LogView, graph: TaskGraph) -> None:
         self._graph, self._rules, self._nodes = graph, graph.rules, graph.nodes
         self._log = log
         self.has_workers = log.current.has_workers
@@ -193,21 +195,27 @@ class StatusEvaluator:
             )
             reason = self._explain_predates_restore(counts_as_done)
             return GateStatus(gate, node, record, reason, satisfied and counts_as_done)
+        status = self._build_own_status(gate, node, record)
         if satisfied and (prerequisite := self._find_failed_prerequisite(gate, record)):
-            stale = f"it needs {prerequisite.key}, which is {prerequisite.verdict} now"
-            return GateStatus(gate, node, record, stale, failed_prerequisite=prerequisite)
+            # Nothing may depend on the gate now, but what it has measured is still evidence.
+            return replace(
+                status,
+                invalid_reason=f"it needs {prerequisite.key}, which is {prerequisite.verdict} now",
+                failed_prerequisite=prerequisite,
+                misses_new_nodes=False,
+            )
+        return status
+
+    def _build_own_status(self, gate: Gate, node: str | None, record: GateRecord) -> GateStatus:
+        """Return the status that a current record has, regardless of the gate's prerequisites."""
+        satisfied = record.verdict.satisfies_dependents
         if satisfied and (new_nodes := self._list_uncovered_nodes(gate, record)):
             reason = (
                 f"does not count: {format_first_names(new_nodes, 3)} joined later; run it again"
             )
             return GateStatus(gate, node, record, reason, misses_new_nodes=True)
-        return self._build_valid_status(gate, node, record)
-
-    def _build_valid_status(self, gate: Gate, node: str | None, record: GateRecord) -> GateStatus:
-        """Return the status for a record that counts, although an adopted one may prove nothing."""
         if record.acceptance:
             return GateStatus(gate, node, record, caveat=str(record.acceptance))
-        satisfied = record.verdict.satisfies_dependents
         is_not_done = record.adopted and record.verdict is Verdict.DEFERRED
         caveat = (
             "not done" if is_not_done else self._rules.find_adoption_caveat(gate, record.adopted)
@@ -276,7 +284,8 @@ class StatusEvaluator:
             cache[other.id] = [
                 status
                 for status in map(self.get_status, keys)
-                if self.can_block(other) and not (status.is_satisfied or status.counts_as_done)
+                if self.can_block(other) and not status.is_satisfied
+                if status.failed_prerequisite or not status.counts_as_done
             ]
         return [status for gate_id in gate_ids for status in cache[gate_id]]
 

@@ -11,12 +11,10 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import TYPE_CHECKING, Self
 
-from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.milestones import BEGIN
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.gate import GateScope
-from rke2_acceptance.procedures.model.procedure import ALL_PARTS, TaskGraph
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.anchors import Verification, verify_log
 from rke2_acceptance.records.applylog.chain import ChainVerifier, build_broken_log_error
@@ -25,41 +23,41 @@ from rke2_acceptance.records.applylog.declarations import (
     get_code_digest,
     parse_declarations,
 )
-from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.health import compact
 from rke2_acceptance.records.applylog.health.compact import is_compact
 from rke2_acceptance.records.applylog.health.history import HealthHistory, update_open_results
 from rke2_acceptance.records.applylog.record import (
     ACCEPTED_FIELD,
     ACCEPTED_LINES_FIELD,
-    API_ONLY_FIELD,
     Acceptance,
     GateRecord,
     LineKind,
     LogHead,
     LogLine,
-    dict_or_empty,
     list_or_empty,
-    parse_name_set,
 )
 from rke2_acceptance.records.applylog.restore import OPEN_RESTORE
 from rke2_acceptance.records.applylog.state import checkpoint, history
+from rke2_acceptance.records.applylog.state.done_date import ProgressTracker
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.applylog.state.drills import (
     SUCCESS_OUTCOMES,
     UNDO_SUFFIX,
     UndoTracker,
     parse_steps,
 )
+from rke2_acceptance.records.applylog.state.logged_cluster import LoggedCluster
 from rke2_acceptance.records.applylog.state.plain_drills import AlarmTracker
 from rke2_acceptance.records.applylog.state.restores import RestoreHistory
 from rke2_acceptance.records.applylog.state.rolls import RollHistory
 from rke2_acceptance.records.applylog.state.valid_records import ValidRecords
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable
     from pathlib import Path
 
     from rke2_acceptance.procedures.model.declarations import Declarations
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
     from rke2_acceptance.procedures.model.rules import Rules
     from rke2_acceptance.records.applylog.canonical_json import JSON
 
@@ -162,52 +160,6 @@ def _ended_cleanly(steps: list[LogLine]) -> bool:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class LoggedCluster:
-    """The facts about a cluster that decide which gates apply to it.
-
-    Attributes:
-        part_names: Its parts, or None if the run did not log them, as earlier releases did not.
-        refusals: For each drill that is not safe on it, the reason.
-        api_servers: Its API servers, if only some of its servers are.
-        is_discovered: Whether the run discovered it instead of reading an inventory.
-        is_api_only: Whether the run had no SSH.
-        has_own_gates: Whether its inventory has the key `gates`.
-    """
-
-    part_names: frozenset[str] | None = None
-    refusals: Mapping[str, str] = field(default_factory=dict)
-    api_servers: tuple[str, ...] = ()
-    is_discovered: bool = False
-    is_api_only: bool = False
-    has_own_gates: bool = False
-
-    @classmethod
-    def from_fields(cls, fields: Mapping[str, JSON]) -> Self:
-        """Read the fields of a `run-start` line, and ignore those that are malformed."""
-        parts, refused = fields.get("parts"), dict_or_empty(fields.get("refused"))
-        return cls(
-            frozenset(parse_name_set(parts)) if isinstance(parts, list) else None,
-            {gate: to_single_line(str(reason)) for gate, reason in refused.items()},
-            tuple(sorted(parse_name_set(fields.get("api_servers")))),
-            fields.get("discovered") is True,
-            fields.get(API_ONLY_FIELD) is True,
-            fields.get("own_gates") is True,
-        )
-
-    @property
-    def parts(self) -> frozenset[Part]:
-        """Return its parts. Without any in the log, every gate applies, as it used to."""
-        if self.part_names is None:
-            return ALL_PARTS
-        return frozenset(part for part in Part if part.value in self.part_names)
-
-    @property
-    def has_vip(self) -> bool:
-        """Return whether its API endpoint is an address that moves between the servers."""
-        return not self.parts.isdisjoint({Part.KEEPALIVED, Part.KUBE_VIP})
-
-
 class LogState:
     """The state that results from the lines read so far."""
 
@@ -227,6 +179,7 @@ class LogState:
         self.open_checks: dict[str, list[GateRecord]] = {}  # failures that no later run has cleared
         self.rolls = RollHistory()
         self.restores = RestoreHistory()
+        self.progress = ProgressTracker()
         self.open_restore = ""  # the id of the gated restore that has not ended
         self.written_inventory: Path | None = None  # what `init` wrote; only `status` sets it
         self.reports_options: list[str] | None = None  # how `status` has found this log
@@ -243,6 +196,8 @@ class LogState:
 
     def add_line(self, line: LogLine) -> None:
         """Update the state with the next line. A compact line counts as the lines it represents."""
+        if line.kind is LineKind.RUN_START:
+            self._update_done_date()
         if line.kind is LineKind.RUN_START and DECLARED_FIELD in line.fields:
             declared = json.dumps(line.fields[DECLARED_FIELD])
             if declared != self._declared and parse_declarations(declared) is not None:
@@ -259,18 +214,34 @@ class LogState:
             self._add_expanded_line(check)
         self._add_expanded_line(compact.strip_compact_line(line))
 
+    def _update_done_date(self) -> None:
+        """Record the date if the runs so far have met the Definition of Done for the first time."""
+        if self.progress.progressed_at and self.historical.records and not self.historical.done_at:
+            # All commands share the checkpoint, so the date must depend only on the log.
+            with gates.override_declarations(self.declarations):
+                done = compute_done_progress(self)
+            self.historical.done_at = done.first_met_at
+            self.progress.awaited_ids = frozenset(
+                proof.gate
+                for proof in done.unsatisfied
+                if proof.lacks_own_pass and gates.find_gate(proof.gate)
+            )
+        self.progress.progressed_at = None
+
     def _add_roll_line(self, line: LogLine) -> None:
         """Add a line of a roll's run, which changes no verdict of the runbook or of health."""
         self.rolls.add_line(line)
         self.excerpt.add_line(line)
         # Any run may find that the cluster has recovered from a killed drill.
         self.undo_tracker.add_line(line, None, self.current.identity)
+        self.progress.add_line(line, None)
         if line.kind is LineKind.RUN_START:
-            self._update_cluster(LoggedCluster.from_fields(line.fields))
+            self._begin_run(line)
 
     def _add_expanded_line(self, line: LogLine) -> None:
         """Update the gate results, pending undos and health history from one log line."""
         record = history.parse_gate_record(line)
+        self.progress.add_line(line, record)
         if record and record.verdict.supersedes_earlier:
             self.last_verdict_seq = line.seq
         if record and find_run_kind([record.gate]):
@@ -308,7 +279,7 @@ class LogState:
         elif line.kind is LineKind.DEVIATION and ACCEPTED_FIELD in line.fields:
             self._apply_acceptance(line)
         elif line.kind is LineKind.RUN_START:
-            self._update_cluster(LoggedCluster.from_fields(line.fields))
+            self._begin_run(line)
 
     def _apply_acceptance(self, line: LogLine) -> None:
         """Mark the records that the line names as ACCEPTED, unless they have been replaced."""
@@ -318,6 +289,12 @@ class LogState:
                 if record.seq in line_numbers:
                     acceptance = Acceptance.from_json(line.fields[ACCEPTED_FIELD], record.verdict)
                     records[key] = record.with_acceptance(acceptance)
+
+    def _begin_run(self, line: LogLine) -> None:
+        """Update what is known about the cluster from a run's first line."""
+        self._update_cluster(LoggedCluster.from_fields(line.fields))
+        if not line.fields.get("discovered"):
+            self.progress.begin_run(line, (self._cluster, self._declared, line.fields.get("nodes")))
 
     def _update_cluster(self, cluster: LoggedCluster) -> None:
         """Remember the run's cluster, but let no discovery override what an inventory said.

@@ -3,10 +3,11 @@
 from rke2_acceptance.procedures.gates import Gate, GateScope
 from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.record import LineKind, parse_name_set
-from rke2_acceptance.records.applylog.state.log_state import LoggedCluster, LogState
+from rke2_acceptance.records.applylog.state.log_view import LogView
+from rke2_acceptance.records.applylog.state.logged_cluster import LoggedCluster
 
 
-def is_newly_applicable(gate: Gate, log: LogState, graph: TaskGraph) -> bool:
+def is_newly_applicable(gate: Gate, log: LogView, graph: TaskGraph) -> bool:
     """Return whether an earlier release left the gate out for a part that it no longer requires.
 
     Such a gate is due, but it holds up no later phase until it has been measured. This is not true

@@ -11,6 +11,7 @@ and while the cluster cannot be identified, so that the next gates can still run
 
 import re
 from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.milestones import LOCKING
@@ -26,6 +27,9 @@ from rke2_acceptance.records.applylog.record import (
     parse_name_set,
 )
 from rke2_acceptance.records.applylog.restore import RESTORE_ID
+
+if TYPE_CHECKING:
+    from datetime import datetime
 
 
 class ValidRecords:
@@ -54,6 +58,8 @@ class ValidRecords:
         """Clear what the log has shown about the cluster's nodes, etcd and restores."""
         self.applied_servers: set[str] = set()  # every server that a record reported as applied
         self.join_seqs: dict[str, int] = {}  # by node, the first line where a per-node gate passed
+        # When the Definition of Done was first met, if that was before the latest run began.
+        self.done_at: datetime | None = None
         self.has_workers = False  # whether workers were registered at the last check
         self.restore_line: LogLine | None = None  # the reset of the last restore
         self.manual_restore_line: LogLine | None = None  # where the last manual one was detected

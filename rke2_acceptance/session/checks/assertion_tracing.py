@@ -14,6 +14,7 @@ import re
 import sys
 import sysconfig
 import threading
+import traceback
 import warnings
 from contextlib import contextmanager
 from functools import cache
@@ -47,16 +48,21 @@ def is_user_fixture(function: Callable[..., object]) -> bool:
 
 
 @cache
-def index_statements(filename: str) -> dict[int, ast.Assert | ast.Raise]:
-    """Return a file's `assert` and `raise` statements by each of their lines."""
+def parse_source_file(filename: str) -> ast.Module:
+    """Return a file's syntax tree, which is empty if the file cannot be parsed."""
     try:
         with warnings.catch_warnings(action="ignore"):
-            tree = ast.parse("".join(linecache.getlines(filename)))
+            return ast.parse("".join(linecache.getlines(filename)))
     except (SyntaxError, ValueError, RecursionError):
-        return {}
+        return ast.parse("")
+
+
+@cache
+def index_statements(filename: str) -> dict[int, ast.Assert | ast.Raise]:
+    """Return a file's `assert` and `raise` statements by each of their lines."""
     return {
         line: node
-        for node in ast.walk(tree)
+        for node in ast.walk(parse_source_file(filename))
         if isinstance(node, ast.Assert | ast.Raise)
         for line in range(node.lineno, (node.end_lineno or node.lineno) + 1)
     }
@@ -81,6 +87,23 @@ class AssertionTracer:
         self._user_packages = {_get_package(module_name)} - INTERNAL_PACKAGES
         self._is_active = False
         self._sees_lines = True
+        self._asserting_frame: FrameType | None = None
+        self._first_statement: ast.Assert | None = None
+
+    @property
+    def is_past_first_assertion(self) -> bool:
+        """Return whether the first `assert`, or the first function that asserts, has ended."""
+        for frame, line in traceback.walk_stack(sys._getframe()):
+            if frame is self._asserting_frame:
+                return self._first_statement not in (None, find_assertion(frame, line))
+        return self.has_asserted
+
+    def _record_assertion(self, frame: FrameType, statement: ast.Assert | None = None) -> None:
+        """Record that an assertion begins, unless it is not the first."""
+        if not self.has_asserted:
+            self.has_asserted = True
+            self._asserting_frame = frame
+            self._first_statement = statement
 
     @contextmanager
     def trace(self) -> Iterator[None]:
@@ -99,6 +122,7 @@ class AssertionTracer:
             yield
         finally:
             self._is_active = False
+            self._asserting_frame = None
             self._install(previous if callable(previous) else None)
             install_in_threads(previous_in_threads)
 
@@ -117,16 +141,16 @@ class AssertionTracer:
             return None
         elif self._is_user_frame(frame):
             if self._counts_when_called(frame.f_code):
-                self.has_asserted = True
+                self._record_assertion(frame)
             return self._on_line
         elif _is_asserting_call(frame) and self._is_called_by_user(frame):
-            self.has_asserted = True
+            self._record_assertion(frame)
         return None
 
     def _on_line(self, frame: FrameType, event: str, _argument: object) -> Any:
         """Record that a line with an `assert` is about to run."""
-        if event == "line" and find_assertion(frame, frame.f_lineno):
-            self.has_asserted = True
+        if event == "line" and (statement := find_assertion(frame, frame.f_lineno)):
+            self._record_assertion(frame, statement)
         return self._on_line
 
     def _is_user_frame(self, frame: FrameType) -> bool:

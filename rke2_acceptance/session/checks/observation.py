@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 import traceback
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
@@ -10,31 +11,41 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.transport.secret_commands import may_print_secret
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.checks.assertion_tracing import (
     AssertionTracer,
     find_assertion,
     is_user_fixture,
 )
-from rke2_acceptance.session.checks.testinfra_usage import Command, Usage, record_usage
+from rke2_acceptance.session.checks.testinfra_usage import (
+    Command,
+    Usage,
+    list_error_lines,
+    record_usage,
+)
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.own_gates import inspection
 from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
+    from collections.abc import Callable, Generator, Iterator
 
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
+
+_NOTHING_FOUND: Final = re.compile("No such file|No resources found", re.IGNORECASE)
+_MAX_ERROR_LENGTH: Final = 200
 
 
 class Observation:
     """What one run of a test or a fixture has done."""
 
-    def __init__(self, function: object) -> None:
-        self.usage = Usage()
+    def __init__(self, function: Callable[..., object]) -> None:
         self.tracer = AssertionTracer(function.__module__)
+        self.usage = Usage(self.tracer, getattr(inspect.unwrap(function), "__code__", None))
 
     @contextmanager
     def record(self, run: Run) -> Iterator[None]:
@@ -132,6 +143,9 @@ def _include_fixtures(
     observation: Observation, item: pytest.Function, attempt: GateAttempt
 ) -> list[pytest.FixtureDef[object]]:
     """Add what the user's fixtures have done to their test's observation, and return them."""
+    # A drill's denied command may have been its fault, which no other answer can replace.
+    if attempt.gate.drill or not observation.tracer.has_asserted:
+        observation.usage.answering_hosts.clear()
     observations = item.config.stash.get(_FIXTURES, {})
     used = set(item._request._fixture_defs.values())
     for fixture in list(used):
@@ -143,7 +157,9 @@ def _include_fixtures(
     for fixture in reversed(fixtures):
         # A shared fixture may run commands whose results only other tests need.
         is_shared = fixture.scope != "function" and not attempt.gate.drill
-        observation.usage.include(observations[fixture].usage, only_read_commands=is_shared)
+        observation.usage.include(
+            observations[fixture].usage, only_read_commands=is_shared, name=fixture.argname
+        )
     if inspection.EMPTY_BODY in item.stash and not attempt.gate.is_custom:
         used = set(inspection.list_requested_fixtures(item))
     if any(observations[fixture].tracer.has_asserted for fixture in used.intersection(fixtures)):
@@ -160,9 +176,8 @@ def _list_mistakes(usage: Usage) -> list[Finding]:
 def _list_ignored_denials(usage: Usage) -> Iterator[Command]:
     """Yield the commands that were denied and printed nothing, unless the test has noticed."""
     for command in usage.commands:
-        # `wc -l` and `grep -c` print 0 if they get no input.
-        has_output = command.result.stdout_bytes.strip() not in {b"", b"0"}
-        if command.denial and not has_output and not usage.has_read_status_or_error(command):
+        is_harmless = command.has_output or usage.has_other_evidence(command)
+        if command.denial and not is_harmless and not usage.has_read_status_or_error(command):
             yield command
 
 
@@ -171,7 +186,7 @@ def _describe_denial(command: Command) -> Finding:
     return Finding(
         f'the command at {command.location} gave no answer but the error "{command.denial}"',
         where=command.result.backend.hostname,
-        hint=Fix("run it inside `with host.sudo():`, or assert `.failed` if it must be denied"),
+        hint=Fix("assert `.failed` if it must be denied, or run it inside `with host.sudo():`"),
     )
 
 
@@ -203,7 +218,8 @@ def _check_without_assertion(
     for command in usage.commands:
         result = command.result
         # `grep` exits 1 without an error if nothing matches, and a loop over that output is sound.
-        is_answer = usage.get_reads(result) and not result.stderr_bytes.strip()
+        has_found_nothing = all(map(_NOTHING_FOUND.search, list_error_lines(result.stderr_bytes)))
+        is_answer = usage.get_reads(result) and has_found_nothing
         if result.failed and not is_answer and not usage.has_read_status_or_error(command):
             yield Finding(
                 f"the command at {command.location} exited with status {result.rc}, "
@@ -213,11 +229,28 @@ def _check_without_assertion(
             )
 
 
+def _quote_error(command: Command, errors: list[str]) -> str:
+    """Return the first line of an error, or less if the command may have printed a secret."""
+    error = redact("\n".join(errors)).partition("\n")[0]
+    if not may_print_secret(command.line):
+        return f'"{sanitize(error, _MAX_ERROR_LENGTH)}"'
+    match = _NOTHING_FOUND.search(error)
+    return f'"{match[0]}"' if match else f"exit status {command.result.rc}"
+
+
 def _list_notes(observation: Observation, run: Run, attempt: GateAttempt) -> Iterator[str]:
     """Yield what the reader of a test's PASS should know."""
-    for command in observation.usage.commands:
+    usage = observation.usage
+    for command in usage.commands:
+        errors = list_error_lines(command.result.stderr_bytes)
+        has_read_nothing = usage.get_reads(command.result) and not command.has_output
         if command.denial:
             yield f'the command at {command.location} reported "{command.denial}"'
+        elif errors and has_read_nothing and not usage.has_read_status_or_error(command):
+            yield (
+                f"the test read only the empty output of the command at {command.location}, "
+                f"which failed with {_quote_error(command, errors)}"
+            )
     if not (observation.tracer.has_asserted or attempt.gate.attested):
         yield "the test reached no assertion"
     activity = run.drill_activity

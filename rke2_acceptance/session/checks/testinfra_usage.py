@@ -10,7 +10,7 @@ import re
 import shlex
 import sys
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial, wraps
 from pathlib import Path
 from types import MethodType
@@ -21,12 +21,13 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES, InconclusiveError
 from rke2_acceptance.procedures.gates.sources import format_location
-from rke2_acceptance.session.checks.assertion_tracing import find_assertion
+from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer, find_assertion
+from rke2_acceptance.session.checks.output_flow import OutputFlow, follow_call, follow_value
 
 if TYPE_CHECKING:
     import ast
     from collections.abc import Callable, Iterator
-    from types import FrameType
+    from types import CodeType, FrameType
 
     from testinfra.backend.base import CommandResult
 
@@ -71,12 +72,19 @@ class Command:
         result: What testinfra has returned.
         location: The file and line that ran it. Messages omit the command, which may be secret.
         denial: The words of its error that say that access was denied, if there are any.
+        flow: Where its output goes, if it was denied before the first assertion.
     """
 
     line: str
     result: CommandResult
     location: str
     denial: str
+    flow: OutputFlow | None = None
+
+    @property
+    def has_output(self) -> bool:
+        """Return whether it printed more than the 0 of `wc -l` or `grep -c` without input."""
+        return self.result.stdout_bytes.strip() not in {b"", b"0"}
 
     def repeats(self, earlier: Command) -> bool:
         """Return whether this is the same command on the same host, perhaps with sudo."""
@@ -96,8 +104,17 @@ class ObjectAssertion:
 
 @dataclass
 class Usage:
-    """What a test or a fixture has done with testinfra."""
+    """What a test or a fixture has done with testinfra.
 
+    Attributes:
+        tracer: Follows the function's assertions. A teardown has none.
+        code: The function's code.
+        answering_hosts: The hosts that answered it before its first assertion ended.
+    """
+
+    tracer: AssertionTracer | None = None
+    code: CodeType | None = None
+    answering_hosts: set[str] = field(default_factory=set)
     commands: list[Command] = field(default_factory=list)
     assertions: list[ObjectAssertion] = field(default_factory=list)
     # The objects are not hashable. Keeping them here prevents the reuse of their ids.
@@ -121,18 +138,27 @@ class Usage:
             for value, names in self._reads.values()
         )
 
+    def has_other_evidence(self, command: Command) -> bool:
+        """Return whether the assertions can rest on another answer than this denied command's."""
+        if command.flow is None or command.flow.is_asserted:
+            return False
+        return command.result.backend.hostname in self.answering_hosts
+
     def list_misleading_assertions(self) -> list[ObjectAssertion]:
         """Return the assertions of objects of which the user's code has read nothing."""
         return [assertion for assertion in self.assertions if not self.get_reads(assertion.value)]
 
-    def include(self, fixture: Usage, *, only_read_commands: bool) -> None:
-        """Add what one of the test's fixtures has done."""
+    def include(self, fixture: Usage, *, only_read_commands: bool, name: str = "") -> None:
+        """Add what the test's fixture of this name, or its teardown, has done."""
         for value, names in fixture._reads.values():
             self.record_read(value, *names)
         self.assertions += fixture.assertions
         for command in fixture.commands:
             if self.get_reads(command.result) or not only_read_commands:
-                self.commands.append(command)
+                flow = command.flow
+                if flow and flow.is_returned and not flow.is_asserted and self.code:
+                    flow = follow_value(self.code, parameter=name)
+                self.commands.append(replace(command, flow=flow))
 
 
 _recordings: list[tuple[Usage, RemoteClient]] = []
@@ -149,8 +175,11 @@ def record_usage(usage: Usage, client: RemoteClient) -> Iterator[None]:
     from testinfra.modules.addr import _AddrPort
     from testinfra.modules.base import Module
 
+    from rke2_acceptance.cluster.transport.backend import BastionBackend
+
     # These patches stay, because a fixture may keep a bound method for its tests.
     if "__getattribute__" not in vars(Host):
+        BastionBackend.on_result = _record_answer
         Host.run = _wrap_run(Host.run)
         Host.__getattribute__ = _get_attribute
         for kind in (CommandResult, Module, _AddrPort):
@@ -161,6 +190,13 @@ def record_usage(usage: Usage, client: RemoteClient) -> Iterator[None]:
         yield
     finally:
         _recordings.pop()
+
+
+def _record_answer(host: str, stderr: bytes) -> None:
+    """Record that a host has answered, if the first assertion can rest on that."""
+    for usage, _ in _recordings[-1:]:
+        if usage.tracer and not usage.tracer.is_past_first_assertion and not _find_denial(stderr):
+            usage.answering_hosts.add(host)
 
 
 def _wrap_run(original: Callable[..., CommandResult]) -> Callable[..., CommandResult]:
@@ -180,7 +216,10 @@ def _wrap_run(original: Callable[..., CommandResult]) -> Callable[..., CommandRe
             caller = caller.f_back
         for usage, _ in _recordings[-1:]:
             line = host.backend.quote(command, *args)
-            _record_command(usage, Command(line, result, _locate(caller), _find_denial(result)))
+            recorded = Command(line, result, _locate(caller), _find_denial(result.stderr_bytes))
+            if recorded.denial and usage.tracer and not usage.tracer.has_asserted:
+                recorded.flow = follow_call(caller, usage.code)
+            _record_command(usage, recorded)
             if method:
                 _record_implicit_reads(usage, method, line, result)
         return result
@@ -206,7 +245,7 @@ def _record_cached_denial(usage: Usage, value: object) -> None:
         return
     command, origin = _denials[id(value)]
     if origin is not usage and not origin.has_read_status_or_error(command):
-        usage.commands.append(command)
+        usage.commands.append(replace(command, flow=None))
 
 
 def _record_implicit_reads(
@@ -228,11 +267,16 @@ def _discards_status(line: str) -> bool:
     return bool(_COMMAND_SEPARATOR.search(line)) and "$?" not in line
 
 
-def _find_denial(result: CommandResult) -> str:
+def list_error_lines(stderr: bytes) -> list[str]:
+    """Return the lines that the command itself wrote to its standard error."""
+    lines = stderr.decode(errors="replace").splitlines()
+    return [line for line in lines if line.strip() and not _STARTUP_WARNING.match(line)]
+
+
+def _find_denial(stderr: bytes) -> str:
     """Return the words with which the command was denied access, or an empty string."""
-    for line in result.stderr_bytes.decode(errors="replace").splitlines():
-        match = _DENIAL.search(line)
-        if match and not _STARTUP_WARNING.match(line):
+    for line in list_error_lines(stderr):
+        if match := _DENIAL.search(line):
             return match[0].lower()
     return ""
 

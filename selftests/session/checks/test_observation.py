@@ -1,7 +1,6 @@
 """What a user's test does at run time decides whether its outcome counts."""
 
 import sys
-from types import SimpleNamespace
 
 import pytest
 
@@ -17,6 +16,12 @@ READ = 'cat /etc/rancher/rke2/rke2.yaml'
 def must_fail(result):
     assert result.failed
     return result
+
+def read(host):
+    return host.run(READ).stdout
+
+def is_up(host):
+    return host.service('rke2-server').is_running
 """
 DENIED = ("UNKNOWN", 'the error "permission denied"')
 IGNORED = ("UNKNOWN", "exited with status", "reached no assertion")
@@ -50,7 +55,23 @@ CASES = [
     ("if not host.run(READ).stdout:\n  with host.sudo(): assert host.run(READ).stdout", "PASS"),
     ("assert not host.run('echo Could not chdir to /a: Permission denied >&2').stdout", "PASS"),
     ("host.run('test -f /etc/licence')", *IGNORED),
-    ("for line in host.run('cat /etc/licence').stdout.split():\n  assert line", *IGNORED),
+    ("host.run('cat /etc/licence')", *IGNORED),
+    ("for line in host.run('cat /etc/licence').stdout.split():\n  assert line", "PASS"),
+    ("print(host.run('echo broken >&2; cat /etc/licence').stdout)", *IGNORED),
+    ("print(host.run('echo No resources found in a namespace. >&2; false').stdout)", "PASS"),
+    ("text = read(host)\n assert is_up(host), text", "PASS"),
+    ("text = read(host)\n assert host.file('/etc/hosts').mode, text", "PASS"),
+    ("up = is_up(host)\n text = read(host)\n assert up, text", "PASS"),
+    ("text = read(host)\n assert not is_up(host), text", "FAIL"),
+    ("host.run(READ)\n host.check_output('true')", "PASS"),
+    ("text = read(host) or host.run('echo a').stdout\n assert text", "PASS"),
+    ("text = read(host)\n if not text: text = host.run('echo a').stdout\n assert text", "PASS"),
+    ("text = read(host) or ''\n assert 'zzz' not in text\n assert is_up(host)", *DENIED),
+    ("assert is_up(host)\n text = read(host) or ''\n assert 'zzz' not in text", *DENIED),
+    ("text = read(host)\n words = text.split()\n assert is_up(host)\n assert not words", *DENIED),
+    ("is_up(host)\n result = host.run(READ)\n assert 'zzz' not in result.stdout", *DENIED),
+    ("for word in read(host).split():\n  assert word\n assert is_up(host)", *DENIED),
+    ("is_up(host)\n if not read(host): pytest.skip('nothing to check')", *DENIED),
     ("host.run('test -f /etc/hosts')", "PASS"),
     ("for line in host.run('grep zzz /etc/hosts').stdout.split():\n  assert not line", "PASS"),
     ("if host.run('false').succeeded:\n  assert False", "PASS"),
@@ -102,7 +123,7 @@ def test_mistakes_are_unknown_and_the_nearest_sound_tests_pass(folder):
     ],
 )
 def test_a_denial_is_recognized_in_the_words_of_common_programs(error):
-    assert _find_denial(SimpleNamespace(stderr_bytes=error.encode()))
+    assert _find_denial(error.encode())
 
 
 FIXTURES = """
@@ -162,6 +183,12 @@ def test_loop(never_verified): print()
 def test_unknown_output(results): assert "zzz" not in results[0].stdout
 def test_unknown_first(text): assert "zzz" not in text
 def test_unknown_cached(text): assert "zzz" not in text
+def test_context(host, text): assert host.file("/etc/hosts").exists, text
+def test_unknown_beside(host, text): assert host.file("/etc/hosts").exists and not text
+def test_unknown_late_answer(text, verified_later): assert not (text or "")
+def test_mistyped(host): assert "zzz" not in host.run("cat /etc/host").stdout
+def test_key(host): assert not host.run("echo blue horse >&2; cat /etc/tls.key").stdout
+def test_no_match(host): assert not host.run("grep zzz /etc/hosts").stdout
 def test_unknown_empty(never_verified): pass
 
 class TestSetup:
@@ -179,6 +206,10 @@ def test_what_a_fixture_does_counts_for_each_of_its_tests(folder):
         assert verdict == ("UNKNOWN" if "unknown" in name else "PASS"), folder.outcomes[name]
     assert "test_loop: the test reached no assertion" in output
     assert "test_status: the command at" in output
+    assert "test_context: the command at" in output
+    assert 'which failed with "cat: /etc/host: No such file or directory"' in output
+    assert output.count("only the empty output") == 2
+    assert "blue horse" not in output
     assert output.count("reached no assertion") == 1
 
 

@@ -10,6 +10,7 @@ import re
 import shlex
 from enum import Enum, auto
 from fnmatch import fnmatchcase
+from itertools import dropwhile
 from posixpath import basename
 from typing import TYPE_CHECKING, Final
 
@@ -73,8 +74,8 @@ _SUDO_LONG_OPTIONS: Final = (
 _SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh", "ksh", "su"})
 
 _PREFIX_PATTERN: Final = re.compile(
-    r"(?:\S*/)?(?:sudo|doas|env|exec|command|nohup|setsid|timeout|time|nice|ionice|systemd-run"
-    r"|nsenter|busybox|xargs|source|stdbuf|chroot)|if|elif|then|else|while|until|do"
+    r"(?:\S*/)?(?:sudo|doas|pkexec|env|exec|command|nohup|setsid|timeout|time|nice|ionice"
+    r"|systemd-run|nsenter|busybox|xargs|source|stdbuf|chroot)|if|elif|then|else|while|until|do"
     r"|(?:SIG)?(?:KILL|TERM|INT)|[!{.]|-.*|\w+=.*|[\d.]+\w?",
     re.DOTALL,
 )
@@ -92,6 +93,7 @@ _TOKEN_PATTERN: Final = re.compile(
     | (?P<word>(?: '[^']*' | "(?:\\.|[^"\\])*" | \$\([^()]*\) | `[^`]*` | \\. | [^\s;&|()<>] )+)""",
     re.VERBOSE | re.DOTALL,
 )
+_CASE_LABEL_PATTERN: Final = re.compile(r"(\bcase \S+ in\b|;;)\s*+\(?(?!esac)[\w*|. -]++\)")
 _SUBSTITUTION_PATTERN: Final = re.compile(r"\"'\"|'[^']*'|\$\(([^()]*)\)|`([^`]*)`")
 _HERE_DOCUMENT_PATTERN: Final = re.compile(
     r"""<<-?\s*['"]?(?P<end>\w+)['"]?(?P<rest>[^\n]*)\n(?P<body>.*?)\n\t*(?P=end)$""",
@@ -156,7 +158,8 @@ class _Script:
         """Yield the effects of each command in the script."""
         words: list[str] = []
         redirection = ""
-        for token in _TOKEN_PATTERN.finditer(f"{self._text}\n"):
+        commands = _CASE_LABEL_PATTERN.sub(r"\1;", self._text)
+        for token in _TOKEN_PATTERN.finditer(f"{commands}\n"):
             if token["separator"]:
                 yield from self._read_command(words)
                 words = []
@@ -245,6 +248,9 @@ class _Script:
         operands = [argument for argument in arguments if not argument.startswith("-")]
         verbs = _UNIT_VERBS_WITH_NOW if "--now" in arguments else _UNIT_VERBS
         verb = next((word for word in operands if word in verbs or word == "isolate"), None)
+        if "--user" in arguments:
+            yield None
+            return
         if verb is None:
             yield _POWER_VERBS.get(operands[0]) if operands else None
             return
@@ -353,7 +359,7 @@ def _find_target_user(words: list[str]) -> str | None:
             switching_program = "sudo"
             user, command = _parse_sudo(list(remaining))
             remaining = iter(command)
-        elif basename(word) in {"doas", "su", "runuser"}:
+        elif basename(word) in {"doas", "pkexec", "su", "runuser"}:
             switching_program = basename(word)
             user = "root"
         elif not switching_program:
@@ -364,7 +370,7 @@ def _find_target_user(words: list[str]) -> str | None:
         elif word.startswith("--user="):
             user = word.removeprefix("--user=")
             switching_program = ""
-        elif switching_program in {"sudo", "doas"}:
+        elif switching_program in {"sudo", "doas", "pkexec"}:
             if not word.startswith("-"):
                 switching_program = ""
         elif re.fullmatch("-[a-z]*[cs]|--command|--shell", word):
@@ -378,6 +384,9 @@ def _find_wrapped_command(program: str, arguments: list[str]) -> list[str]:
     """Return the arguments that an unknown program, such as `flock`, seems to run as a command."""
     if program == "find" and "-exec" not in arguments:
         return []
+    if program == "flock" and "-c" not in arguments:
+        # Its first operand is the lock file, and the rest is the command.
+        return list(dropwhile(_PREFIX_PATTERN.fullmatch, arguments))[1:]
     for position, argument in enumerate(arguments):
         name = basename(argument)
         if name in {"systemctl", *_SHELLS} or _KILLALL in name:

@@ -268,6 +268,7 @@ class RestoreDrill:
             for member in getattr(view.member_list, "members", ())
         )
         self.context.require(self._check_member_names_known)
+        self.context.measure_baseline(self.cluster.control_planes)
         clocks = {node.name: self._read_clock(node) for node in self.cluster.control_planes}
         self.context.log(
             BEGIN_RESTORE_STEP,
@@ -435,7 +436,7 @@ class RestoreDrill:
         """Return findings unless etcd, the VIP, the API, units and pods have all recovered.
 
         etcd must have three new voters in one cluster, the pods in the API must match those on the
-        nodes, and the VIP and the units must be as before.
+        nodes, and the VIP, the units and the nodes must be as before.
         """
         client = self.context.client
 
@@ -459,6 +460,7 @@ class RestoreDrill:
             lambda: check_api_ready(self.api.readyz_through_vip()),
             *(partial(check_units, node) for node in nodes),
             *(partial(check_pods, node) for node in nodes),
+            self.context.check_nodes_returned,
         )
 
     def _wait_for(

@@ -9,6 +9,7 @@ import re
 from collections import defaultdict
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from itertools import count
 
 from rke2_acceptance.cluster.queries.host.machine import (
@@ -45,6 +46,7 @@ from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks
+from rke2_acceptance.drills.node_return import KUBE_PROXY_POD, NodeState
 from rke2_acceptance.drills.units import DrillUnits, TransientUnit, UndoUnits
 from rke2_acceptance.operations.disruption.model import Question
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
@@ -195,10 +197,21 @@ class FakeServers:
             show_progress=lambda _: None,
             record_deviation=lambda _: None,
             add_note=lambda _: None,
-            checks=replace(DRILL_HEALTH_CHECKS, check_disruption=ask_only(Question.KILLALL)),
+            checks=replace(
+                DRILL_HEALTH_CHECKS,
+                check_disruption=ask_only(Question.KILLALL),
+                read_states=self._read_states,
+            ),
         )
         self.set_limits(**_NO_WAITS, vip_poll=0.001)
         self.snapshot = Snapshot(test_snapshot.NAME, PATH, "~/copy", *MARKERS.values(), "ca:1", ())
+
+    def _read_states(self, cluster, _client, _agents):
+        read_findings = partial(self.answer, "kube-proxy", default=lambda _: ())
+        return {
+            node: NodeState({KUBE_PROXY_POD: read_findings(node.name)})
+            for node in cluster.control_planes
+        }
 
     def set_limits(self, **limits):
         cluster = self.context.cluster

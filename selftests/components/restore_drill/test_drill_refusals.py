@@ -270,6 +270,7 @@ def test_a_wrong_restore_path_changes_no_server(servers, path):
         ("mounts", build_mounts(CP01, f"{SERVER_DB_DIR}/snapshots"), CP01),
         ("mounts", build_mounts(CP02, f"{SERVER_DB_DIR}2"), CP02),
         ("remnants", EtcdRemnants("/data/db", ()), CP01),
+        ("kube-proxy", PROBLEM, CP02),
     ],
 )
 def test_what_does_not_hinder_the_restore_is_allowed(servers, query, answer, on):
@@ -488,6 +489,7 @@ def test_a_reset_is_not_given_up_too_early(servers, first_answer):
         ("vip", PROBLEM, None, CP03, "something is wrong"),
         ("api", PROBLEM, None, CP03, "something is wrong"),
         ("services", WITHOUT_KEEPALIVED, CP02, CP03, "keepalived.service is"),
+        ("kube-proxy", PROBLEM, CP02, CP03, f"{CP02} did not return"),
         *(("pods", PROBLEM, host, CP03, "something is wrong") for host in CPS),
         *(("services", services(LoadState="masked"), host, CP03, "masked") for host in CPS),
     ],

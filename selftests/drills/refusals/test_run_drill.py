@@ -456,6 +456,12 @@ def test_an_outage_fails_the_drill_although_a_check_was_inconclusive(hosts, dril
     assert hosts.changes == WHOLE_DRILL
 
 
+def test_a_failed_check_is_reported_with_the_outage(drill):
+    drill.check_during_fault = raising(CheckFailedError("the VIP did not move"))
+    with pytest.raises(CheckFailedError, match=r"did not move.*API unavailable"):
+        run(drill, Monitor(".xx."))
+
+
 def test_an_outage_does_not_hide_a_failed_undo(hosts, drill):
     drill.wait_for_recovery = raising(InconclusiveError("no response"))
     with pytest.raises(UndoFailedError, match=r"the undo failed.*API unavailable") as raised:

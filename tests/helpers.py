@@ -35,6 +35,7 @@ from rke2_acceptance.cluster.queries.polling import (
     node_ready_policy,
 )
 from rke2_acceptance.cluster.queries.query import BoundQueryMethod, Observer
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.cluster.transport import lazy_kubernetes
 from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
@@ -116,10 +117,14 @@ def soft_checks() -> Iterator[None]:
 
 
 def softly(
-    where: str = "", hint: str = "", *, may_be_effect: bool = False
+    where: str = "",
+    hint: str = "",
+    *,
+    may_be_effect: bool = False,
+    subjects: Sequence[Subject] = (),
 ) -> AbstractContextManager[None]:
     """Let the test continue if the block fails or is inconclusive, and add a place and a hint."""
-    return _SOFTLY.get()(where, hint, may_be_effect=may_be_effect)
+    return _SOFTLY.get()(where, hint, may_be_effect=may_be_effect, subjects=subjects)
 
 
 def check_softly(check: Callable[P, Findings | None], *args: P.args, **kwargs: P.kwargs) -> None:
@@ -134,6 +139,7 @@ def retry(
     until: str,
     hint: str = "",
     may_be_effect: bool = False,
+    subjects: Sequence[Subject] = (),
     then: Callable[..., None] = lambda: None,
 ) -> Callable[[Callable[..., None]], Callable[..., None]]:
     """Run the test with `soft_checks`, and repeat it with fresh results until it passes.
@@ -143,6 +149,7 @@ def retry(
         until: The awaited condition for messages. It may name a fixture, as in `{node.name}`.
         hint: What the operator should do about a failure that has no hint of its own.
         may_be_effect: Whether another fault can make a bare `assert` of the test fail.
+        subjects: What to examine for a failure that names no subject of its own.
         then: Further assertions that run once after the test has passed. They take fixtures too.
     """
 
@@ -161,7 +168,11 @@ def retry(
             arguments = chain([cached], repeat(fresh))
 
             def attempt() -> None:
-                with explain_failure(hint=hint), soft_checks(), softly(may_be_effect=may_be_effect):
+                with (
+                    explain_failure(hint=hint),
+                    soft_checks(),
+                    softly(may_be_effect=may_be_effect, subjects=subjects),
+                ):
                     test(**next(arguments))
 
             description = until.format(**fixtures)
@@ -440,7 +451,12 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
 
     with soft_checks():
         for name in sorted(workers):
-            with softly(name, Diagnose("kubectl get nodes -o wide"), may_be_effect=True):
+            with softly(
+                name,
+                Diagnose("kubectl get nodes -o wide"),
+                may_be_effect=True,
+                subjects=[Subject(Kind.NODE, name)],
+            ):
                 assert name in values, f"{name} is not registered under that name"
         for name in sorted(workers & values.keys()):
             value = values[name]

@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
@@ -98,12 +99,16 @@ def check_node_returned(node: Node, state: NodeState, expected: Collection[str])
         observed = f"{node.name} did not return after the drill"
     unit = get_rke2_unit_name(node).removesuffix(".service")
     own_hint = "" if name in SERVICES else causes[0].hint
+    subjects = [Subject(Kind.RKE2, node.name)]
+    if name not in SERVICES:
+        subjects.append(Subject(Kind.NETWORK if name in PODS else Kind.NODE, node.name))
     finding = Finding(
         observed,
         where=node.name,
         details=[cause.observed for cause in causes],
         hint=own_hint or format_unit_hint(node.name, unit),
         level=level,
+        subjects=subjects,
     )
     return [finding]
 

@@ -1,8 +1,7 @@
-"""Decides what to examine when a check or a gate does not pass, and records the result."""
+"""Examines the subjects that the findings of gates, drills and checks name."""
 
 from __future__ import annotations
 
-import re
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -13,10 +12,11 @@ import msgspec
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.health_checks import find_check
-from rke2_acceptance.cluster.queries.context import Context, node_cause
-from rke2_acceptance.cluster.queries.findings import Level, mentions_all, split_into_findings
+from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.findings import Level, split_into_findings
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.explanations import (
@@ -25,7 +25,7 @@ from rke2_acceptance.records.applylog.explanations import (
     get_health_code,
     serialize_explanations,
 )
-from rke2_acceptance.records.applylog.health.results import parse_findings
+from rke2_acceptance.records.applylog.health.results import list_warnings_to_examine
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 
@@ -42,39 +42,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
 
-_NODE_FAILURE_CODES: Final = frozenset(
-    {
-        *("H8.no-leader", "H10.quorum", "H10.stopped", "H10.unreachable", "H10.unresponsive"),
-        *("H13.runtime", "H13.stopped", "H16.heartbeat", "H16.missing", "H16.not-ready"),
-        *("H34.unreachable", "H35.down", "H35.not-ready"),
-    }
-)
-_HANG_CODES: Final = frozenset({"H10.unresponsive", "H13.runtime"})
-"""A program that hangs logs nothing, and the errors of the other programs are only its effects."""
-_SNAPSHOT_CODES: Final = frozenset({"H5.failed", "H5.overdue", "H6.upload", "H6.no-copy"})
-_FAILED_STATIC_POD: Final = re.compile(
-    r"H17\.(?:crash-loop|not-ready|restarts) kube-system/"
-    r"(?:etcd|kube-(?:apiserver|scheduler|proxy)|(?:kube|cloud)-controller-manager)-(?P<node>.+)"
-)
-_RKE2_UNIT: Final = re.compile(r"rke2-(server|agent)\.service")
-_EXAMINED_WARNINGS: Final = (
-    "H32.failed ",
-    "H32.cron-job ",
-    "H17.restarts kube-system/etcd-",
-    "H17.restarts kube-system/kube-apiserver-",
-)
-"""The beginnings of the ids of the warnings that are examined."""
 _WAIT_INTERVAL_SECONDS: Final = 30.0
 
 
-def _list_examined_warnings(attempt: GateAttempt) -> list[Finding]:
-    """Return a check's warnings about failed Jobs, and about restarts of etcd or an API server."""
-    return [
-        finding
-        for finding in parse_findings(attempt.facts)
-        if finding.level is Level.WARN and not (finding.waived or finding.excused_by)
-        if finding.id.startswith(_EXAMINED_WARNINGS)
-    ]
+def _list_subjects(finding: Finding, *kinds: Kind) -> list[Subject]:
+    """Return a failure's subjects of these kinds. No host is examined for a lesser finding."""
+    if finding.level is not Level.FAIL:
+        return []
+    return [subject for subject in finding.subjects if subject.kind in kinds]
 
 
 @dataclass
@@ -93,23 +68,19 @@ class Examiner:
 
     def explain_failure(self, attempt: GateAttempt, error: Exception) -> None:
         """Add the explanations of the subjects that the error is about to the attempt's facts."""
-        findings = split_into_findings(error)
-        is_inconclusive = isinstance(error, InconclusiveError)
         if find_check(attempt.gate.id):
-            has_hosts = not self.run.cluster.is_api_only
-            explanations = self._examine_for_health(findings) if has_hosts else []
-            if has_hosts and not is_inconclusive:
+            findings = [*split_into_findings(error), *list_warnings_to_examine(attempt.facts)]
+            explanations = self._examine_failed_nodes(findings)
+            if not isinstance(error, InconclusiveError):
                 explanations += self._examine_running_nodes(findings)
-            if not is_inconclusive:
-                findings += _list_examined_warnings(attempt)
                 explanations += self._examine_objects(findings, self.run.client)
-        else:
-            explanations = self._explain_gate_failure(attempt, error)
-        self._record(attempt, explanations)
+            self._record(attempt, explanations)
+        elif not attempt.gate.drill:
+            self._record(attempt, self._explain_gate_failure(attempt, error))
 
     def explain_warnings(self, attempt: GateAttempt) -> None:
-        """Add the explanations of the few warnings that are examined although a check passes."""
-        if find_check(attempt.gate.id) and (warnings := _list_examined_warnings(attempt)):
+        """Add the explanations of the warnings that name a subject, although the check passes."""
+        if warnings := list_warnings_to_examine(attempt.facts):
             self._record(attempt, self._examine_objects(warnings, self.run.client))
 
     def _record(self, attempt: GateAttempt, explanations: Sequence[Explanation]) -> None:
@@ -185,22 +156,22 @@ class Examiner:
     def _explain_gate(
         self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool
     ) -> list[Explanation]:
-        """Explain the nodes of a gate that has not passed, and its objects if it has failed."""
+        """Explain the subjects of a gate's findings, and the nodes that the gate is about."""
         gate = attempt.gate
-        explanations = []
-        if gate.examines_nodes:
-            explanations = self._examine_for_gate(
-                attempt, findings, is_inconclusive=is_inconclusive
-            )
-        # Nothing may delay the undo of a drill, and a restore gives its own advice.
-        if is_inconclusive or gate.drill or gate.is_custom or find_run_kind([gate.id]):
+        # A restore gives its own advice.
+        if find_run_kind([gate.id]) and not gate.examines_nodes:
+            return []
+        explanations = self._examine_for_gate(attempt, findings, is_inconclusive=is_inconclusive)
+        if is_inconclusive or gate.is_custom:
+            findings = [finding for finding in findings if finding.subjects]
+        if not findings:
             return explanations
         # The cluster changes between gates, so nothing that was found earlier still holds.
         examiner = Examiner(self.run)
         coded = [finding.copy_with(code=get_health_code(finding)) for finding in findings]
         further = examiner._examine_running_nodes(coded)
         if not gate.examines_nodes:
-            further += examiner._examine_for_health(coded)
+            further += examiner._examine_failed_nodes([row for row in coded if row.code])
         graph = self.run.graph
         # The steps of a roll are not in the graph, and can always use the API.
         if gate.phase not in graph.steps or graph.rules.has_api_access(gate.phase):
@@ -237,31 +208,23 @@ class Examiner:
         from rke2_acceptance.operations.health.examination.examine import examine_nodes
 
         cluster = self.run.cluster
-        ids: dict[Topic | None, dict[str, list[str]]] = {}
+        if cluster.is_api_only:
+            return []
+        topics = {
+            Kind.SNAPSHOTS: Topic.SNAPSHOTS,
+            Kind.RKE2_RESTARTS: Topic.RESTARTS,
+            Kind.MANIFESTS: Topic.MANIFESTS,
+            Kind.STATIC_PODS: Topic.STATIC_PODS,
+            Kind.MISSING_STATIC_POD: None,
+        }
+        ids: dict[tuple[Topic | None, str], dict[str, list[str]]] = {}
         for finding in findings:
-            names = [finding.where]
-            topic = None
-            if finding.code in _SNAPSHOT_CODES and finding.where == "s3":
-                topic = Topic.SNAPSHOTS
-                names = [node.name for node in cluster.etcd_nodes]
-            elif finding.code in _SNAPSHOT_CODES and finding.check == "H5":
-                topic = Topic.SNAPSHOTS
-            elif finding.code == "H13.restarts" and _RKE2_UNIT.search(finding):
-                topic = Topic.RESTARTS
-            elif finding.code == "H19.missing":
-                topic = Topic.MANIFESTS
-                names = [node.name for node in cluster.api_servers]
-            elif finding.code == "H17.static-pod":
-                names = [cause.removeprefix(node_cause("")) for cause in finding.symptom_of]
-            elif static_pod := _FAILED_STATIC_POD.fullmatch(finding.id):
-                topic = Topic.STATIC_PODS
-                names = [static_pod["node"]]
-            else:
-                continue
-            for name in set(names) - self._health_results.keys():
-                ids.setdefault(topic, {}).setdefault(name, []).append(finding.id)
+            for subject in _list_subjects(finding, *topics):
+                if subject.name not in self._health_results:
+                    ids_by_node = ids.setdefault((topics[subject.kind], subject.detail), {})
+                    ids_by_node.setdefault(subject.name, []).append(finding.id)
         explanations = []
-        for topic, ids_by_node in ids.items():
+        for (topic, _error_id), ids_by_node in ids.items():
             nodes = [node for node in cluster.nodes if node.name in ids_by_node]
             explanations += [
                 msgspec.structs.replace(row, findings=tuple(ids_by_node[row.node]))
@@ -276,20 +239,20 @@ class Examiner:
             ]
         return explanations
 
-    def _examine_for_health(self, findings: Sequence[Finding]) -> list[Explanation]:
+    def _examine_failed_nodes(self, findings: Sequence[Finding]) -> list[Explanation]:
         """Explain the nodes that these findings report as failed. Each is examined once a run."""
         cluster = self.run.cluster
         ids_by_node: dict[str, list[str]] = {}
         for finding in findings:
-            for name in self._list_failed_nodes(finding):
-                ids_by_node.setdefault(name, []).append(finding.id)
-                if finding.code in _HANG_CODES:
-                    self._hanging_nodes.add(name)
+            for subject in _list_subjects(finding, Kind.RKE2, Kind.HUNG_NODE):
+                ids_by_node.setdefault(subject.name, []).append(finding.id)
+                if subject.kind is Kind.HUNG_NODE:
+                    self._hanging_nodes.add(subject.name)
         if cluster.is_partial and any(finding.check == "H13" for finding in findings):
             # Nothing tells whether a lone agent is Ready, so it is examined even if its unit runs.
             for agent in cluster.workers:
                 ids_by_node.setdefault(agent.name, ["H13.unknown cluster"])
-        if not ids_by_node:
+        if cluster.is_api_only or not ids_by_node:
             return []
         from rke2_acceptance.operations.health.examination.examine import MAX_NODES, examine_nodes
 
@@ -315,34 +278,32 @@ class Examiner:
             if name in results and (results[name].is_conclusive or name not in self._hanging_nodes)
         ]
 
-    def _list_failed_nodes(self, finding: Finding) -> Sequence[str]:
-        """Return the names of the nodes that a health finding calls for examining."""
-        from rke2_acceptance.operations.health.causes import keepalived_cause
-
-        cluster = self.run.cluster
-        if finding.cause == keepalived_cause(finding.where):
-            # This finding shares its code with a stopped RKE2, whose logs do not explain it.
-            return []
-        if finding.code == "H35.down" and cluster.api_was_down:
-            return finding.suspects or [cluster.admin_host]
-        if finding.level is Level.FAIL and finding.code in _NODE_FAILURE_CODES:
-            return finding.suspects or [finding.where]
-        return []
-
     def _examine_for_gate(
         self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool = False
     ) -> list[Explanation]:
-        """Explain the gate's own node, or else the servers and the nodes that its findings name.
+        """Explain the nodes that a gate's findings name, and those that its entry asks for.
 
         A gate can fail for other reasons too, so a node on which RKE2 works is left alone.
         """
         from rke2_acceptance.operations.health.examination.examine import examine_nodes
 
         cluster = self.run.cluster
-        text = " ".join(finding.headline for finding in findings)
-        named = [node for node in cluster.nodes if mentions_all(text, node.name)]
-        suspects = [attempt.node] if attempt.node else named
-        servers = () if attempt.node else cluster.control_planes
+        names = {
+            subject.name
+            for finding in findings
+            # A health check has already established that its node has failed.
+            if not get_health_code(finding)
+            for subject in _list_subjects(finding, Kind.RKE2)
+        }
+        servers: Sequence[Node] = ()
+        if attempt.gate.examines_nodes and attempt.node:
+            names = {attempt.node.name}
+        elif attempt.gate.examines_nodes:
+            names.update(name for finding in findings for name in finding.where.split(", "))
+            servers = cluster.control_planes
+        suspects = [node for node in cluster.nodes if node.name in names]
+        if cluster.is_api_only or not (suspects or servers):
+            return []
 
         def has_failed(node: Node, state: NodeState | None) -> bool:
             if state is None:

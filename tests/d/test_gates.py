@@ -13,6 +13,7 @@ from rke2_acceptance.api import (
     require_no_findings,
 )
 from rke2_acceptance.cluster.queries.polling import node_ready_policy
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
 
 from ..helpers import (
@@ -104,7 +105,12 @@ def test_the_control_planes_have_their_taint(
 
     fix = Fix("run play 2 of `rke2-workers.yml`; until then workloads may be scheduled there")
     for name in servers:
-        with softly(name, Diagnose("kubectl get nodes -o wide"), may_be_effect=True):
+        with softly(
+            name,
+            Diagnose("kubectl get nodes -o wide"),
+            may_be_effect=True,
+            subjects=[Subject(Kind.NODE, name)],
+        ):
             assert name in taints, f"{name} is not registered under that name"
     for name, observed in taints.items():
         with softly(name, fix):
@@ -167,11 +173,21 @@ def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Recor
 
     STOP: a worker that stays NotReady is a failure to investigate, never expected.
     """
-    with explain_failure(node.name, Diagnose("kubectl get nodes -o wide"), may_be_effect=True):
+    with explain_failure(
+        node.name,
+        Diagnose("kubectl get nodes -o wide"),
+        may_be_effect=True,
+        subjects=[Subject(Kind.NODE, node.name)],
+    ):
         spec = client.CoreV1Api(kube).read_node(node.name).spec
     taints = format_taints(spec.taints)
     record("taints", taints)
     hint = Diagnose(f"kubectl describe node {node.name}")
-    with explain_failure(node.name, hint, may_be_effect=are_not_ready_taints(spec.taints)):
+    with explain_failure(
+        node.name,
+        hint,
+        may_be_effect=are_not_ready_taints(spec.taints),
+        subjects=[Subject(Kind.NODE, node.name)],
+    ):
         assert not taints, f"{node.name} has the taint {', '.join(taints)}, expected none"
     record("observed", describe_taints({node.name: taints}))

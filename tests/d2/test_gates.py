@@ -22,6 +22,14 @@ from rke2_acceptance.components.nodes.readiness import (
 from rke2_acceptance.components.nodes.units import (
     check_all_units_running,
 )
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    CILIUM_OPERATOR,
+    COREDNS,
+    COREDNS_AUTOSCALER,
+    HUBBLE_RELAY,
+    METRICS_SERVER,
+)
 
 from ..helpers import (
     Record,
@@ -105,6 +113,7 @@ def test_exactly_three_workers_carry_the_exact_label(
     until="CoreDNS runs",
     hint=Diagnose("kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns"),
     may_be_effect=True,
+    subjects=COREDNS.subjects,
 )
 def test_coredns_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns` → Running+Ready, at least 1.
@@ -129,6 +138,7 @@ def test_coredns_runs(kube: ApiClient, record: Record) -> None:
         "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns-autoscaler"
     ),
     may_be_effect=True,
+    subjects=COREDNS_AUTOSCALER.subjects,
 )
 def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns-autoscaler` → Running+Ready, at least 1.
@@ -151,6 +161,7 @@ def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     until="metrics-server runs",
     hint=Diagnose("kubectl -n kube-system describe deployment rke2-metrics-server"),
     may_be_effect=True,
+    subjects=METRICS_SERVER.subjects,
 )
 def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l app=rke2-metrics-server` → Running+Ready, at least 1.
@@ -173,6 +184,7 @@ def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     until="Cilium operator runs",
     hint=Diagnose("kubectl -n kube-system describe deployment cilium-operator"),
     may_be_effect=True,
+    subjects=CILIUM_OPERATOR.subjects,
 )
 def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook D2: `get pods -l io.cilium/app=operator` → Running+Ready, at least 2.
@@ -202,6 +214,7 @@ def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Rec
     until="Hubble relay runs",
     hint=Diagnose("kubectl -n kube-system describe deployment hubble-relay"),
     may_be_effect=True,
+    subjects=HUBBLE_RELAY.subjects,
 )
 def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=hubble-relay` → Running+Ready, at least 1.
@@ -225,6 +238,7 @@ def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     then=assert_cilium_rolled_out,
     hint=Diagnose("kubectl -n kube-system describe daemonset cilium"),
     may_be_effect=True,
+    subjects=CILIUM_AGENT.subjects,
 )
 def test_one_cilium_agent_runs_on_each_node(
     kube: ApiClient, cluster: Cluster, record: Record

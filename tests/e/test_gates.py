@@ -16,6 +16,7 @@ from rke2_acceptance.api import (
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.polling import cilium_start_policy
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
 from rke2_acceptance.components.cilium.endpoints import (
@@ -41,6 +42,7 @@ from rke2_acceptance.components.cilium.release import (
 from rke2_acceptance.components.cilium.status import check_cilium_status, summarize_cilium_status
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
+    CILIUM_OPERATOR,
     check_one_ready_pod_per_node,
 )
 
@@ -205,7 +207,7 @@ def test_an_agent_serves_each_control_plane(
     record_pod_nodes(record, "agents", pods)
     pods = exclude_replaced_pods(pods)
     hint = Diagnose("kubectl -n kube-system describe daemonset cilium")
-    with softly(hint=hint, may_be_effect=True):
+    with softly(hint=hint, may_be_effect=True, subjects=CILIUM_AGENT.subjects):
         assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
         assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.control_planes)
 
@@ -213,7 +215,7 @@ def test_an_agent_serves_each_control_plane(
     not_ready = "node.cilium.io/agent-not-ready"
     for name in (server.name for server in cluster.control_planes):
         hint = SHOW_CILIUM_LOGS if name in nodes else Diagnose("kubectl get nodes")
-        with softly(name, hint, may_be_effect=True):
+        with softly(name, hint, may_be_effect=True, subjects=[Subject(Kind.NODE, name)]):
             assert name in nodes, f"{name} is not registered"
             taints = [taint.key for taint in nodes[name].spec.taints or []]
             assert not_ready not in taints, f"{name} still has the taint {not_ready}"
@@ -226,6 +228,7 @@ def test_an_agent_serves_each_control_plane(
     until="the Cilium operator runs",
     hint=Diagnose("kubectl -n kube-system describe deployment cilium-operator"),
     may_be_effect=True,
+    subjects=CILIUM_OPERATOR.subjects,
 )
 def test_the_operator_runs(kube: ApiClient, record: Record) -> None:
     """Runbook E: `get pods -l io.cilium/app=operator` → Running+Ready.

@@ -27,6 +27,7 @@ from rke2_acceptance.components.ceph.csi.settings import (
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
 )
+from rke2_acceptance.components.pods.system_components import CSI_NODE_PLUGIN, CSI_PROVISIONER
 from rke2_acceptance.components.preconditions.checkouts import (
     check_checkout_on_clean_main,
 )
@@ -157,6 +158,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     then=assert_csi_rolled_out,
     hint=Diagnose("helm -n kube-system status ceph-csi-rbd"),
     may_be_effect=True,
+    subjects=CSI_NODE_PLUGIN.subjects,
 )
 def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook F2: `kubectl -n kube-system get pods -l app=ceph-csi-rbd` → all Running.
@@ -176,9 +178,9 @@ def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) 
     assert plugins, "no CSI pod has the label component=nodeplugin"
     check_softly(assert_pods_ready, others, "Ceph CSI")
     check_softly(assert_pods_ready, plugins, "CSI node plugin")
-    with softly(may_be_effect=True):
+    with softly(may_be_effect=True, subjects=CSI_PROVISIONER.subjects):
         assert "provisioner" in components, "no CSI pod has the label component=provisioner"
-    with softly(hint=Diagnose(plugin_hint)):
+    with softly(hint=Diagnose(plugin_hint), subjects=CSI_NODE_PLUGIN.subjects):
         assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)
     assert_pods_on_inventory_nodes(plugins, "CSI node plugin", cluster)
     record("observed", describe_ready_pods(pods, "Ceph CSI"))

@@ -16,6 +16,7 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.results import value_or_unknown
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
@@ -110,7 +111,9 @@ def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record
     for name, kind in owner_kinds.items():
         workload = "statefulset" if kind == "StatefulSet" else "deployment"
         hint = Diagnose(f"kubectl -n {namespace} describe {workload} {name}")
-        with softly(name, hint, may_be_effect=True):
+        with softly(
+            name, hint, may_be_effect=True, subjects=[Subject(Kind.WORKLOAD, f"{namespace}/{name}")]
+        ):
             assert (name, kind) in components, f"{name} has 0 pods, expected 1"
     for name, pod in long_running:
         with softly(pod.metadata.name, Diagnose(f"kubectl -n {namespace} get pods -o wide")):

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     FindingsMessage,
+    add_subjects,
     combine_findings,
     format_findings,
     require_no_findings,
@@ -26,18 +27,23 @@ from rke2_acceptance.common.findings.verdicts import (
 from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
     from contextlib import AbstractContextManager
 
     from rke2_acceptance.cluster.queries.findings import Findings, Wait
     from rke2_acceptance.cluster.queries.polling import WaitPolicy
+    from rke2_acceptance.cluster.queries.subjects import Subject
 
 _MAX_TEXT_LENGTH: Final = 300
 
 
 @contextmanager
 def explain_failure(
-    where: str = "", hint: str = "", *, may_be_effect: bool = False
+    where: str = "",
+    hint: str = "",
+    *,
+    may_be_effect: bool = False,
+    subjects: Sequence[Subject] = (),
 ) -> Iterator[None]:
     """Add a place and a hint to a failed assertion, unless it already has its own.
 
@@ -46,6 +52,7 @@ def explain_failure(
         hint: What the operator should do if one of them fails.
         may_be_effect: Whether another fault can make a plain `assert` in the block fail, as one
             that looks for a missing pod. See `Finding`.
+        subjects: What to examine for a failure that names no subject of its own.
     """
     try:
         yield
@@ -55,6 +62,7 @@ def explain_failure(
             type(finding)(finding, where=finding.where or place, hint="" if finding.hint else hint)
             for finding in _convert_to_findings(error, may_be_effect=may_be_effect)
         ]
+        findings = [add_subjects(finding, subjects) for finding in findings]
         since = getattr(str(error), "since", "")
         raise CheckFailedError(format_findings(findings, since=since)) from None
 
@@ -70,9 +78,15 @@ def soft_assertions() -> Iterator[Callable[..., AbstractContextManager[None]]]:
     inconclusive: list[str] = []
 
     @contextmanager
-    def softly(where: str = "", hint: str = "", *, may_be_effect: bool = False) -> Iterator[None]:
+    def softly(
+        where: str = "",
+        hint: str = "",
+        *,
+        may_be_effect: bool = False,
+        subjects: Sequence[Subject] = (),
+    ) -> Iterator[None]:
         try:
-            with explain_failure(where, hint, may_be_effect=may_be_effect):
+            with explain_failure(where, hint, may_be_effect=may_be_effect, subjects=subjects):
                 yield
         except CheckFailedError as error:
             failures.extend(_convert_to_findings(error))

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from rke2_acceptance.cluster.inventory.cluster import Limits
+    from rke2_acceptance.cluster.queries.subjects import Subject
     from rke2_acceptance.common.findings.repairs import Edit, Precondition
 
 T = TypeVar("T")
@@ -227,6 +228,7 @@ class Finding(str):  # noqa: SLOT000
         identity: One text for each fault that it reports, which says what failed, on which node
             or workload, and in what state. An acceptance compares these instead of the message,
             so they leave out ages and incidental counters, and abbreviate nothing.
+        subjects: What to examine for its cause, the most specific subject first.
         unchecked: The inconclusive results that this failure has outranked. The suite sets this.
         since: When health runs first saw it without interruption. The suite sets this.
         waived: Whether a waiver turned it into a warning. The suite sets this.
@@ -255,6 +257,7 @@ class Finding(str):  # noqa: SLOT000
     occurrences: int = 0
     shows: str = ""
     identity: tuple[str, ...] = ()
+    subjects: tuple[Subject, ...] = ()
     unchecked: tuple[str, ...] = ()
     since: str = ""
     waived: bool = False
@@ -285,6 +288,7 @@ class Finding(str):  # noqa: SLOT000
         occurrences: int = 0,
         shows: str = "",
         identity: Iterable[str] = (),
+        subjects: Iterable[Subject] = (),
     ) -> Self:
         """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
         arguments = {
@@ -307,6 +311,7 @@ class Finding(str):  # noqa: SLOT000
             "reporter": reporter,
             "occurrences": occurrences,
             "shows": shows,
+            "subjects": tuple(subjects),
             "identity": (identity,) if isinstance(identity, str) else tuple(identity),
         }
         changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
@@ -437,6 +442,12 @@ def add_alternative(finding: Finding, step: str) -> Finding:
     if finding.fix:
         return finding.copy_with(fix=(*finding.fix, Fix(step, Effect.HARMLESS)))
     return finding.copy_with(hint=reword(finding.hint, f"{finding.hint}\n{step}".lstrip()))
+
+
+def add_subjects(message: str, subjects: Iterable[Subject]) -> Finding:
+    """Return the finding with these subjects, unless it names its own."""
+    finding = message if isinstance(message, Finding) else Finding(message)
+    return finding if finding.subjects else finding.copy_with(subjects=tuple(subjects))
 
 
 def get_level(finding: str) -> Level:

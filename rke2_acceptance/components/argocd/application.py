@@ -32,6 +32,7 @@ from rke2_acceptance.cluster.queries.kube.argocd import (
 from rke2_acceptance.cluster.queries.kube.model import parse_object
 from rke2_acceptance.cluster.queries.polling import WaitPolicy
 from rke2_acceptance.cluster.queries.results import ReadInterval, Unknown, excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.argocd.cli import (
@@ -305,7 +306,9 @@ def _check_status_is_recent(
         reconciled_at := json_models.parse_optional_time(application.status.reconciled_at)
     ) is None:
         yield Finding(
-            f"{application} does not report when it was last compared (reconciledAt)", hint=hint
+            f"{application} does not report when it was last compared (reconciledAt)",
+            hint=hint,
+            subjects=[get_controller_subject(application)],
         )
     else:
         min_age, max_age = compute_elapsed_bounds(reconciled_at, application.read_interval, clock)
@@ -318,6 +321,7 @@ def _check_status_is_recent(
                 details=details,
                 hint=hint,
                 may_be_effect=True,
+                subjects=[get_controller_subject(application)],
             )
         elif max_age < -limits.clock_skew:
             yield Finding(
@@ -325,6 +329,11 @@ def _check_status_is_recent(
                 details=details,
                 hint=Fix("fix time synchronization"),
             )
+
+
+def get_controller_subject(application: Application) -> Subject:
+    """Return what to examine if the Application is not compared, synced or healed."""
+    return Subject(Kind.CONTROLLER, "argocd-application-controller", application.metadata.name)
 
 
 def controller_logs_command(cluster: Cluster) -> str:
@@ -409,9 +418,15 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
             f"{application}: the requested sync has not started",
             hint=controller_logs_command(cluster),
             may_be_effect=True,
+            subjects=[get_controller_subject(application)],
         )
     elif last_sync is None:
-        yield Finding(f"{application} was never synced", hint=hint, may_be_effect=True)
+        yield Finding(
+            f"{application} was never synced",
+            hint=hint,
+            may_be_effect=True,
+            subjects=[get_controller_subject(application)],
+        )
     elif last_sync.failed:
         finding = explain_sync(Finding(f"{subject} is {last_sync.phase}"), last_sync)
         # Another sync is enough if this one was terminated, but not if it had an error.

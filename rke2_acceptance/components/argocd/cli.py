@@ -41,6 +41,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import redact_start
@@ -226,6 +227,7 @@ class ArgoCdCli(Observer):
                 f"--tail=50"
             ),
             may_be_effect=True,
+            subjects=[Subject(Kind.CONTROLLER, "argocd-server")],
         )
 
 

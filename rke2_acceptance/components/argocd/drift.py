@@ -24,6 +24,7 @@ from rke2_acceptance.components.argocd.application import (
     Application,
     check_root_application,
     controller_logs_command,
+    get_controller_subject,
     get_source_path,
     get_target_namespace,
     summarize_last_sync,
@@ -297,7 +298,11 @@ class DriftDrill:
             )
             self._record("healed by", summarize_last_sync(application) | {"history": history})
         return tuple(
-            Finding(reason, hint=controller_logs_command(self._context.cluster))
+            Finding(
+                reason,
+                hint=controller_logs_command(self._context.cluster),
+                subjects=[get_controller_subject(tracker.original_application)],
+            )
             for reason in findings
         )
 

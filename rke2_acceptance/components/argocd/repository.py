@@ -24,6 +24,7 @@ from rke2_acceptance.cluster.queries.kube.model import parse_list
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError, ReadInterval, Unknown, excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.argocd.application import require_inventory_names
@@ -200,6 +201,7 @@ def _describe_failure(error: str, cluster: Cluster) -> Finding:
         "the repository's connection is Failed",
         details=[quote_error(error)] if error else [],
         hint=Diagnose(logs),
+        subjects=[Subject(Kind.CONTROLLER, "argocd-repo-server")],
     )
     known = find_known_error(error, COMPARISON_ERRORS)
     if known is CREDENTIAL_REFUSED:
@@ -240,6 +242,7 @@ def _check_connection_is_recent(
             message,
             details=[quote_error(state.message)] if state.message else [],
             hint=Diagnose(f"{logs}/argocd-repo-server"),
+            subjects=[Subject(Kind.CONTROLLER, "argocd-repo-server")],
         )
     elif (attempted_at := json_models.parse_optional_time(state.attempted_at)) is None:
         yield Finding(

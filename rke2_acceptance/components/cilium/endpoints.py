@@ -32,6 +32,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_known,
     value_or_unknown,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, format_omitted, sanitize
@@ -119,10 +120,19 @@ def _check_node_allocations(
             diagnose=[OPERATOR_LOGS],
             fix=[get_repair("H25.node")],
             may_be_effect=True,
+            subjects=[
+                Subject(Kind.NETWORK, name),
+                Subject(Kind.CONTROLLER, "cilium-operator", name),
+            ],
         )
     for node in cilium_nodes.values():
         name = sanitize(node.name, _MAX_NAME_LENGTH)
-        build_finding = partial(Finding, where=name, hint=Diagnose(OPERATOR_LOGS))
+        build_finding = partial(
+            Finding,
+            where=name,
+            hint=Diagnose(OPERATOR_LOGS),
+            subjects=[Subject(Kind.CONTROLLER, "cilium-operator", name)],
+        )
         if node.name not in expected_names:
             yield Finding(
                 f"CiliumNode `{name}` is not in the inventory", hint=Diagnose("kubectl get nodes")

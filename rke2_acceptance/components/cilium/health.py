@@ -28,6 +28,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     require_unique,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.pods.system_components import (
@@ -65,6 +66,7 @@ def query_agent_health(
                 expected="expected 1",
                 hint=CILIUM_AGENT.hint,
                 may_be_effect=True,
+                subjects=[Subject(Kind.NETWORK, node)],
             )
         )
     agent, timeout = (

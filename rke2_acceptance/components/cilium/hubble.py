@@ -35,6 +35,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, SHOW_CILIUM_CONFIG
@@ -108,6 +109,7 @@ def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:
             cause=message,
             symptom_of=[Cause.HUBBLE_RELAY],
             may_be_effect=not is_forbidden,
+            subjects=() if is_forbidden else [Subject(Kind.CONTROLLER, "hubble-relay")],
         )
         raise InconclusiveError(finding)
     # Messages show only the `hubble` command. The whole script is in the evidence.
@@ -300,6 +302,7 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 "hubble-relay reports that it is not healthy",
                 hint=Diagnose(_RELAY_LOGS),
                 may_be_effect=True,
+                subjects=[Subject(Kind.CONTROLLER, "hubble-relay")],
             ),
         )
     if status.connected is None:
@@ -324,6 +327,7 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 diagnose=[hint],
                 fix=[get_repair("H25.hubble-port")],
                 may_be_effect=True,
+                subjects=[Subject(Kind.CONTROLLER, "hubble-relay")],
             ),
         )
     if status.connected < node_count:
@@ -332,6 +336,7 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 f"{message} of {node_count} nodes and does not know the others",
                 hint=Diagnose(hint),
                 may_be_effect=True,
+                subjects=[Subject(Kind.CONTROLLER, "hubble-relay")],
             ),
         )
     if status.connected > node_count:
@@ -390,7 +395,13 @@ def check_flow_count_grows(
             )
         )
     message = f"hubble-relay's flow count did not rise above {lowest:,} within {within:g} s"
-    return (Finding(message, hint=Diagnose(f"hubble observe --last 20; {AGENT_LOGS}")),)
+    return (
+        Finding(
+            message,
+            hint=Diagnose(f"hubble observe --last 20; {AGENT_LOGS}"),
+            subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
+        ),
+    )
 
 
 def summarize_hubble_status(status: HubbleStatus) -> dict[str, Any]:
@@ -421,7 +432,10 @@ def check_flows_observed(flows: Flows, registered: NodeList) -> Findings:
         hint = f"{SHOW_CILIUM_CONFIG} | grep enable-hubble"
         return (
             Finding(
-                "`hubble observe` shows no flow at all", details=flows.gaps, hint=Diagnose(hint)
+                "`hubble observe` shows no flow at all",
+                details=flows.gaps,
+                hint=Diagnose(hint),
+                subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
             ),
         )
     message = f"no flow of {len(flows.flows)} has a verdict and the identity of both ends"

@@ -38,6 +38,7 @@ from rke2_acceptance.cluster.queries.results import (
     stderr_reason,
     value_or_unknown,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count, sanitize
@@ -340,10 +341,16 @@ def describe_problems(
     counts = ((len(errors), "error"), (len(warnings), "warning"))
     message = f"{subject} has {' and '.join(format_count(*count) for count in counts if count[0])}"
     hint = format_cilium_status_hint(cluster)
+    kind = Kind.WORKLOAD if pod == component else Kind.POD
     if pod != component:
         # The status has already been quoted, and it does not name the pod's node.
         hint = Diagnose(f"kubectl -n kube-system describe pod {shlex.quote(sanitize(pod, 253))}")
-    return Finding(message, details=map(excerpt, messages[:_MAX_DETAIL_LINES]), hint=hint)
+    return Finding(
+        message,
+        details=map(excerpt, messages[:_MAX_DETAIL_LINES]),
+        hint=hint,
+        subjects=[Subject(kind, f"kube-system/{pod}")],
+    )
 
 
 def check_cilium_deployments(
@@ -442,4 +449,5 @@ def _check_agent_count(
             hint=format_cilium_status_hint(cluster),
             symptom_of=[] if details else [Cause.CILIUM_AGENT],
             may_be_effect=True,
+            subjects=[Subject(Kind.WORKLOAD, f"kube-system/{AGENT_DAEMONSET}")],
         )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import Finding, check_all
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
     check_etcd_voter_on_every_server,
@@ -32,7 +33,15 @@ def check_own_api_ready(readyz: Readyz, server: str) -> Findings:
         return ()
     observed = f"the API server on {server} is not ready"
     hint = format_unit_hint(server, "rke2-server")
-    return (Finding(observed, where=server, details=[str(readyz)], hint=hint),)
+    return (
+        Finding(
+            observed,
+            where=server,
+            details=[str(readyz)],
+            hint=hint,
+            subjects=[Subject(Kind.RKE2, server)],
+        ),
+    )
 
 
 def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:

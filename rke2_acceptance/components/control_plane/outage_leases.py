@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level, split_into_findings
 from rke2_acceptance.cluster.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names
@@ -78,4 +79,5 @@ def _build_finding(cluster: Cluster, stopped: Node, silent: Sequence[str]) -> Fi
         expected=f"expected a renewal within {format_timeout(cluster.limits.outage_lease)}",
         details=[f"the other servers may be unreachable from there on ports {ports}"],
         diagnose=[adapt_advice(cluster, f"on {silent[0]}: {command}")],
+        subjects=[Subject(Kind.RKE2, name) for name in silent],
     )

@@ -8,6 +8,7 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query, run_queries
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.control_plane.health import check_own_api_ready
 from rke2_acceptance.components.control_plane.kubelet_status import KubeletStatus
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
@@ -86,4 +87,11 @@ class Servers(Observer):
         else:
             problem = "has no leader"
         hint = format_unit_hint(node.name, "rke2-server")
-        return (Finding(f"etcd on {node.name} {problem}", where=node.name, hint=hint),)
+        return (
+            Finding(
+                f"etcd on {node.name} {problem}",
+                where=node.name,
+                hint=hint,
+                subjects=[Subject(Kind.RKE2, node.name)],
+            ),
+        )

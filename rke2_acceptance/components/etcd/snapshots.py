@@ -30,6 +30,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     stderr_reason,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.snapshot_files import COMPRESSED_MESSAGE
 from rke2_acceptance.components.nodes.listeners import Listeners
@@ -315,7 +316,10 @@ def check_snapshot_saved(result: SaveResult) -> Findings:
                 observed, where=host, details=details, hint=Diagnose(f"on {host}: {_LIST_COMMAND}")
             )
         )
-    return (Finding(observed, where=host, details=details, hint=hint),)
+    # The server logs the error, and tells its client only an id.
+    error_id = re.search(r"error ID (\d+)", result.error_message)
+    subject = Subject(Kind.SNAPSHOTS, host, error_id[1] if error_id else "")
+    return (Finding(observed, where=host, details=details, hint=hint, subjects=[subject]),)
 
 
 def check_snapshot_listed(entries: Iterable[ListedSnapshot], snapshot: SnapshotName) -> Findings:

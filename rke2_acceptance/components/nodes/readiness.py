@@ -56,6 +56,7 @@ from rke2_acceptance.cluster.queries.results import (
     excerpt,
     get_read_interval,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_times, sanitize
 from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
 
@@ -323,6 +324,7 @@ def build_unregistered_finding(node: Node) -> str:
         hint=format_unit_hint(node.name, get_rke2_unit_name(node)),
         may_be_effect=True,
         shows=FindingCode.NODE_NOT_READY,
+        subjects=[Subject(Kind.RKE2, node.name), Subject(Kind.NODE, node.name)],
     )
 
 
@@ -334,7 +336,12 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         format_unit_hint(heartbeat.name, _RKE2_UNIT_GLOB),
     )
     build_finding = partial(
-        Finding, where=name, hint=kubelet_hint, may_be_effect=True, shows=FindingCode.NODE_NOT_READY
+        Finding,
+        where=name,
+        hint=kubelet_hint,
+        may_be_effect=True,
+        shows=FindingCode.NODE_NOT_READY,
+        subjects=[Subject(Kind.RKE2, name), Subject(Kind.NODE, name)],
     )
     node_hint = Diagnose(f"kubectl describe node {name}")
     network_hint = _CILIUM_AGENT_HINT if heartbeat.runs_cilium else node_hint
@@ -424,6 +431,7 @@ def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) ->
             hint=format_unit_hint(name, unit),
             may_be_effect=True,
             shows=FindingCode.NODE_NOT_READY,
+            subjects=[Subject(Kind.RKE2, name), Subject(Kind.NODE, name)],
         )
         for name, unit in ((node.name, get_rke2_unit_name(node)) for node in nodes)
         if name not in registered_nodes.names

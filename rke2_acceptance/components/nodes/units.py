@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.cluster.queries.host.units import Unit, Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_consistently
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
@@ -34,7 +35,11 @@ def check_unit_running(unit: Unit, host: str) -> Findings:
         hint = Diagnose("find out why it was not installed, or who removed it")
         return (
             PermanentFinding(
-                f"{unit.name} is not installed", where=host, hint=hint, may_be_effect=True
+                f"{unit.name} is not installed",
+                where=host,
+                hint=hint,
+                may_be_effect=True,
+                subjects=_list_subjects(unit, host, Kind.RKE2),
             ),
         )
     if (unit.load, unit.active, unit.sub) == ("loaded", "active", "running"):
@@ -48,6 +53,7 @@ def check_unit_running(unit: Unit, host: str) -> Findings:
             expected="expected running",
             hint=format_unit_hint(host, unit.name),
             may_be_effect=True,
+            subjects=_list_subjects(unit, host, Kind.RKE2),
         ),
     )
 
@@ -87,6 +93,7 @@ def check_units_stay_up(
                 details=details,
                 hint=format_unit_hint(host, unit.name),
                 may_be_effect=True,
+                subjects=_list_subjects(unit, host, Kind.RKE2_RESTARTS),
             ),
         )
 
@@ -122,3 +129,14 @@ def check_no_crash_loop(
         unit.active in {"activating", "deactivating"} and unit.restarts
     )
     return findings if is_restarting else ()
+
+
+def _list_subjects(unit: Unit, host: str, kind_for_rke2: Kind) -> list[Subject]:
+    """Return the subject for a unit whose journal can be examined, or else nothing."""
+    kinds = {
+        "rke2-server": kind_for_rke2,
+        "rke2-agent": kind_for_rke2,
+        "keepalived": Kind.KEEPALIVED,
+    }
+    kind = kinds.get(unit.name.removesuffix(".service"))
+    return [Subject(kind, host)] if kind else []

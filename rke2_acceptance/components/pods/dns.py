@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.known_causes import get_cause
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
@@ -137,6 +138,7 @@ def check_resolves_to_service_cidr(lookup: DnsLookup, cluster: Cluster) -> Findi
                 diagnose=[hint],
                 fix=get_cause("cluster-dns-unreachable").list_steps() if is_timeout else (),
                 may_be_effect=True,
+                subjects=[Subject(Kind.DNS, name)],
             ),
         )
     findings = []

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet, DaemonSets
 from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.nodes.readiness import check_version_matches_pin
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE, Components
 
@@ -101,6 +102,7 @@ def check_rollout_complete(rollout: Rollout, cluster: Cluster) -> Findings:
                     details=details,
                     may_be_effect=True,
                     symptom_of=["D2.nodes"],
+                    subjects=[Subject(Kind.WORKLOAD, str(daemonset))],
                 )
             )
     for version, pod in rollout.versions.items():

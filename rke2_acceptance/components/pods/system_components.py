@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, add_subjects
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.messages.text import format_count, sanitize
 
@@ -69,6 +70,7 @@ class Component:
     label: Label
     min_pods: int
     hint: str
+    subjects: tuple[Subject, ...] = ()
 
     @property
     def selector(self) -> str:
@@ -78,7 +80,9 @@ class Component:
 
 def _build_component(name: str, selector: str, owner: str, min_pods: int = 1) -> Component:
     """Describe a kube-system component by its label selector and owning workload."""
-    return Component(name, Label(*selector.split("=")), min_pods, f"{_KUBECTL} describe {owner}")
+    label = Label(*selector.split("="))
+    workload = Subject(Kind.WORKLOAD, f"{SYSTEM_NAMESPACE}/{owner.rsplit(maxsplit=1)[-1]}")
+    return Component(name, label, min_pods, f"{_KUBECTL} describe {owner}", (workload,))
 
 
 _COREDNS_DEPLOYMENT = "deployment rke2-coredns-rke2-coredns"
@@ -152,7 +156,13 @@ def check_component_running(
     findings = list(check_pods_ready(pods, component.name))
     if len(pods) < min_pods:
         shortfall = f"{len(pods)} of at least {min_pods} pods with the label {component.selector}"
-        findings.append(Finding(f"{component.name}: {shortfall}", hint=Diagnose(component.hint)))
+        findings.append(
+            Finding(
+                f"{component.name}: {shortfall}",
+                hint=Diagnose(component.hint),
+                subjects=component.subjects,
+            )
+        )
     return tuple(findings)
 
 
@@ -189,7 +199,8 @@ def check_one_ready_pod_per_node(
     pods = select_pods(pod_list, component)
     if not pods:
         return (_build_no_pods_finding(component),)
-    return check_one_ready_pod_on_each(pods, component.name, nodes, Diagnose(component.hint))
+    findings = check_one_ready_pod_on_each(pods, component.name, nodes, Diagnose(component.hint))
+    return tuple(add_subjects(finding, component.subjects) for finding in findings)
 
 
 def check_csi_pods_running(pod_list: PodList, cluster: Cluster) -> Findings:
@@ -235,7 +246,9 @@ def select_pods(pod_list: PodList, component: Component) -> list[Pod]:
 def _build_no_pods_finding(component: Component) -> Finding:
     """Return the finding that a kube-system component has no pods."""
     observed = f"{component.name}: no pod in {SYSTEM_NAMESPACE} has the label {component.selector}"
-    return Finding(observed, hint=Diagnose(component.hint), may_be_effect=True)
+    return Finding(
+        observed, hint=Diagnose(component.hint), may_be_effect=True, subjects=component.subjects
+    )
 
 
 def _check_one_ready_pod(
@@ -284,6 +297,7 @@ def _build_not_ready_finding(component: str, pod: Pod) -> Finding:
         hint=Diagnose(hint),
         symptom_of=[Cause.GATEWAY_DOWN] if lacks_image else [],
         may_be_effect=True,
+        subjects=[Subject(Kind.POD, str(pod))],
     ).copy_with(shows=Cause.POD_DOWN.on(component))
 
 
@@ -302,4 +316,5 @@ def _build_unknown_node_finding(component: str, pod: Pod) -> Finding:
         hint=Diagnose("kubectl get nodes"),
         where=sanitize(pod.node, _MAX_TEXT_LENGTH),
         may_be_effect=True,
+        subjects=[Subject(Kind.POD, str(pod))],
     )

@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, check_all
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.network import Network, check_no_packet_loss
@@ -205,4 +206,5 @@ def _build_misplaced_vip_finding(
         expected=f"{expectation} {_format_names(nodes)}",
         details=format_vip_locations(status),
         hint=Diagnose(f"on {', '.join(involved)}: sudo journalctl -u keepalived -n 50"),
+        subjects=[Subject(Kind.KEEPALIVED, name) for name in involved],
     )

@@ -25,6 +25,7 @@ from rke2_acceptance.cluster.queries.results import (
     require_success,
     value_or_unknown,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
@@ -183,6 +184,7 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
             hint=hint,
             symptom_of=[Cause.VIP_UNASSIGNED],
             may_be_effect=True,
+            subjects=[Subject(Kind.KEEPALIVED, best)] if best else (),
         )
         return combine_findings([] if unknown else [no_holder], unknown)
     (holder,), findings = status.holders, []
@@ -216,6 +218,7 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
                     Cause.CHECK_SCRIPT.on(best),
                 ],
                 may_be_effect=True,
+                subjects=[Subject(Kind.KEEPALIVED, best)],
             )
         )
     return combine_findings(
@@ -256,6 +259,7 @@ def _build_multiple_holders_finding(
         details=details,
         hint=hint,
         cause="several holders of the VIP",
+        subjects=[Subject(Kind.KEEPALIVED, name) for name in status.holders],
     ).copy_with(shows=Cause.DUPLICATE_ADDRESS)
     if not status.is_vrrp_split:
         return finding

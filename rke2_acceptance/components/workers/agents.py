@@ -20,12 +20,13 @@ from rke2_acceptance.components.nodes.setting_values import describe_setting
 from rke2_acceptance.components.nodes.settings import require_setting
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from kubernetes.client import V1Taint
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node, Taint
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.cluster.queries.subjects import Subject
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
 
 KUBELET_KUBECONFIG_PATH: Final = "/var/lib/rancher/rke2/agent/kubelet.kubeconfig"
@@ -45,9 +46,18 @@ class Agents(Observer):
         return read_file_stat(result)
 
 
-def build_node_finding(node: Node, observed: str, expected: str = "", *, hint: str = "") -> Finding:
+def build_node_finding(
+    node: Node,
+    observed: str,
+    expected: str = "",
+    *,
+    hint: str = "",
+    subjects: Iterable[Subject] = (),
+) -> Finding:
     """Return a finding that begins with the node's name, followed by `observed`."""
-    return Finding(f"{node.name} {observed}", where=node.name, expected=expected, hint=hint)
+    return Finding(
+        f"{node.name} {observed}", where=node.name, expected=expected, hint=hint, subjects=subjects
+    )
 
 
 def format_agent_journal_hint(node: Node) -> str:

@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.kube.workloads import Workload
 from rke2_acceptance.cluster.queries.query import Observer, Query, by_request, query
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.components.nodes.journal import read_journal
@@ -93,7 +94,13 @@ def build_not_evicted_finding(pods: Sequence[Pod], node: Node) -> Finding:
         f"{sanitize(pods[0].name, _MAX_TEXT_LENGTH)}"
     )
     observed = f"{format_pod_names(pods)} did not leave {node.name}"
-    return Finding(observed, where=node.name, hint=hint, details=[terminating])
+    return Finding(
+        observed,
+        where=node.name,
+        hint=hint,
+        details=[terminating],
+        subjects=[Subject(Kind.POD, str(pod)) for pod in pods],
+    )
 
 
 def check_pods_have_controllers(pods: Iterable[Pod], node: Node) -> Findings:
@@ -286,6 +293,7 @@ def _build_missing_replicas_finding(controller: Workload, ready: int, qualifier:
         hint=Diagnose(
             f"kubectl -n {sanitize(controller.namespace, _MAX_TEXT_LENGTH)} get pods -o wide"
         ),
+        subjects=[Subject(Kind.WORKLOAD, str(controller))],
     )
 
 

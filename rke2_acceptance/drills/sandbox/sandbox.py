@@ -35,6 +35,7 @@ from rke2_acceptance.cluster.queries.requests import (
     format_kube_request,
 )
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.drills.sandbox import manifests
@@ -131,7 +132,12 @@ def _build_pod_finding(
         details: Further lines of detail.
     """
     explanation = Finding(explain_pod_state(pod, image))
-    return Finding(observed, details=[explanation.observed, *details], hint=explanation.hint)
+    return Finding(
+        observed,
+        details=[explanation.observed, *details],
+        hint=explanation.hint,
+        subjects=[Subject(Kind.POD, str(pod), is_temporary=True)] if pod else (),
+    )
 
 
 def explain_pod_state(pod: Pod | None, image: str) -> str:

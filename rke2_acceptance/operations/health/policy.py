@@ -277,6 +277,7 @@ def _merge_group(group: Sequence[Finding]) -> Finding:
         fix=next((finding.fix for finding in group if finding.fix), ()),
         symptom_of=tuple(causes)[:_MAX_DETAILS] if explained else (),
         waivable_as=(),
+        subjects=tuple(dict.fromkeys(item for finding in group for item in finding.subjects)),
         suspects=tuple(sorted(suspects)) if has_suspects else (),
         occurrences=sum(finding.occurrences for finding in group),
     )

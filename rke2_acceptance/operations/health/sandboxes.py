@@ -15,6 +15,7 @@ from rke2_acceptance.cluster.queries.kube.lists import (
     get_pods,
 )
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.catalog import has_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.findings.repairs import Effect
@@ -137,6 +138,7 @@ def check_sandboxes(ctx: Context) -> Iterator[Finding]:
                 for check in ("H17", "H17.terminating" if pod.deletion_due else "H17.not-ready")
                 for name in (str(pod), pod.workload)
             ),
+            subjects=[Subject(Kind.NETWORK, pod.node)],
         )
 
 

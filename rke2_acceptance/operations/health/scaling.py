@@ -96,6 +96,7 @@ def excuse_scaling(
         notify=False,
         details=(*changes, *unchecked, *finding.details),
         cause="scaling",
+        subjects=(),
         symptom_of=(),
         fix=declare_steps(
             Effect.HARMLESS,

@@ -53,7 +53,7 @@ def excuse_skipped(finding: Finding, skipped: Collection[str], roll: Roll | None
     # A roll does not honour waivers, but this finding needs none.
     finding = finding.copy_with(waived=False)
     if roll is None:
-        return finding.copy_with(level=Level.WARN)
+        return finding.copy_with(level=Level.WARN, subjects=())
     return excuse(finding, roll, f"it skips {names}")
 
 

@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.workloads import HELM_JOB_PREFIX, Job
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count, sanitize
 from rke2_acceptance.components.control_plane.charts import (
@@ -270,6 +271,7 @@ def _describe_pending(chart: PendingChart) -> Finding:
         details=[excerpt(str(chart.failure)) if chart.failure else problem],
         hint=chart.reinstall_hint if chart.lacks_release else Diagnose(chart.logs_command),
         cause=workload_cause(chart.installer),
+        subjects=[Subject(Kind.WORKLOAD, str(chart.installer))],
     )
 
 

@@ -23,6 +23,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import Nodes, build_node_request
 from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import count_and_name, sanitize
 from rke2_acceptance.components.control_plane.kubelet_status import (
@@ -143,13 +144,21 @@ def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     cni = [name for name in by_daemon_set if re.fullmatch(CNI_AGENT, name)]
     if not cni and roll.cluster.network.cni is not Cni.OTHER:
         observed = f"{node.name} has no pod of the CNI ({roll.cluster.network.cni})"
-        return (Finding(observed, hint=Diagnose("kubectl get daemonsets -A"), may_be_effect=True),)
+        return (
+            Finding(
+                observed,
+                hint=Diagnose("kubectl get daemonsets -A"),
+                may_be_effect=True,
+                subjects=[Subject(Kind.NETWORK, node.name)],
+            ),
+        )
     findings = {
         name: Finding(
             f"the {'CNI ' if name in cni else ''}pod of DaemonSet {name} on {node.name} is "
             f"{format_pod_state(pod)}",
             where=name,
             hint=Diagnose(format_kubectl("describe", "pod", str(pod))),
+            subjects=[Subject(Kind.POD, str(pod))],
         )
         for name, pod in by_daemon_set.items()
         if not pod.healthy
@@ -172,7 +181,14 @@ def check_uncordoned(roll: RollContext) -> Query[Findings]:
     registered = yield roll.query(Nodes).node_object.subquery(roll.node)
     if registered is None:
         hint = format_log_hint(roll.node)
-        return (Finding(f"{name} is not registered", hint=hint, shows=FindingCode.NODE_NOT_READY),)
+        return (
+            Finding(
+                f"{name} is not registered",
+                hint=hint,
+                shows=FindingCode.NODE_NOT_READY,
+                subjects=[Subject(Kind.NODE, name)],
+            ),
+        )
     state = "cordoned" if registered.unschedulable else "schedulable"
     roll.record_observed(f"The API reports {name} as {state}.", "node.schedulable")
     if not registered.unschedulable:
@@ -309,4 +325,5 @@ def _describe_restart(pod: Pod) -> Finding:
         f"a container of the pod {sanitize(str(pod), 320)} has restarted",
         where=get_daemon_set(pod) or "",
         hint=Diagnose(format_kubectl("describe", "pod", str(pod))),
+        subjects=[Subject(Kind.POD, str(pod))],
     )

@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import Nodes, RegisteredNode, bu
 from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
 from rke2_acceptance.cluster.queries.results import excerpt, require_known
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import count_and_name
 from rke2_acceptance.components.nodes.api import Api
@@ -106,7 +107,14 @@ def check_kubelet_version(roll: RollContext) -> Query[Findings]:
     registered = yield roll.query(Nodes).node_object.subquery(node)
     if registered is None:
         observed = f"{node.name} is not registered"
-        return (Finding(observed, hint=format_log_hint(node), shows=FindingCode.NODE_NOT_READY),)
+        return (
+            Finding(
+                observed,
+                hint=format_log_hint(node),
+                shows=FindingCode.NODE_NOT_READY,
+                subjects=[Subject(Kind.NODE, node.name)],
+            ),
+        )
     if (running := normalize_version(registered.kubelet)) == normalize_version(target):
         return ()
     observed = f"the kubelet is {running}, expected {target}: the new one has not reported"
@@ -141,7 +149,14 @@ def check_static_pods(roll: RollContext) -> Query[Findings]:
                 f"{format_log_hint(node)}\n"
                 f"kubectl -n kube-system describe pod {component}-{node.name}"
             )
-            return (Finding(f"the static pod {component} {problem}", where=node.name, hint=hint),)
+            return (
+                Finding(
+                    f"the static pod {component} {problem}",
+                    where=node.name,
+                    hint=hint,
+                    subjects=[Subject(Kind.POD, f"kube-system/{component}-{node.name}")],
+                ),
+            )
     checked = [component for component in _STATIC_PODS if component in manifests]
     roll.record_observed(
         f"{node.name} has the manifests of {count_and_name(checked, 'static pod')}."

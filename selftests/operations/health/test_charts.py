@@ -359,7 +359,7 @@ def test_a_roll_says_that_it_could_not_read_the_releases(monkeypatch, status):
 
 def test_the_finding_of_a_roll_leads_to_the_job_of_its_chart():
     finding = roll_charts._describe_pending(PendingChart(CHART))
-    assert list_subjects(None, finding) == [Subject(Kind.WORKLOAD, str(INSTALLER))]
+    assert list_subjects(finding) == [Subject(Kind.WORKLOAD, str(INSTALLER))]
 
 
 @pytest.mark.thorough

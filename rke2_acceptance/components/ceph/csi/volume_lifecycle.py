@@ -28,6 +28,7 @@ from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KUBERNETES, KubeGet, format_kube_request
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.ceph.csi.logs import require_no_lost_logs, require_no_restarts
@@ -154,6 +155,7 @@ def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Finding
             cause=format_object_cause("Pod", f"{pod.namespace}/{pod.pod}"),
             details=failures[:1],
             hint=_NODE_PLUGIN_HINT,
+            subjects=[Subject(Kind.POD, f"{pod.namespace}/{pod.pod}", is_temporary=True)],
         ),
     )
 

@@ -28,6 +28,7 @@ from rke2_acceptance.cluster.queries.kube.storage import Claim, PersistentVolume
 from rke2_acceptance.cluster.queries.query import NotQueried, Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import excerpt, parse_stdout, require_success
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.attestations import AttestationRequest
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.inventory_keys import (
@@ -161,6 +162,7 @@ def check_claim_bound(claim: Claim | None, warnings: Sequence[str], cluster: Clu
         details=[f"first warning: {excerpt(warning)}" for warning in warnings[:1]],
         cause=format_object_cause(Claim.kind_name, str(claim)),
         hint=Diagnose(_PROVISIONER_LOGS),
+        subjects=[Subject(Kind.CLAIM, str(claim), is_temporary=True)],
     )
     return (finding,)
 
@@ -355,5 +357,7 @@ def check_image_deleted(pool: PoolContents, volume: Volume) -> Findings:
     finding = Finding(f"the deleted claim's image {message}", details=details, hint=Diagnose(hint))
     if volume.image in pool.images and not volume.is_retained:
         cause = format_object_cause(PersistentVolume.kind_name, volume.name)
-        finding = Finding(finding, cause=cause)
+        finding = Finding(
+            finding, cause=cause, subjects=[Subject(Kind.VOLUME, volume.name, is_temporary=True)]
+        )
     return (finding,)

@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.json_models import parse_optional_time
 from rke2_acceptance.cluster.queries.kube import kubectl, objects
 from rke2_acceptance.cluster.queries.kube.lists import is_kind_absent
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.argocd.application import (
     describe_unhealthy_resources,
     explain_condition,
@@ -182,6 +183,10 @@ def _describe_stale_status(ctx: HealthContext, application: Application) -> Find
         diagnose=(f"kubectl -n {namespace} logs {APPLICATION_CONTROLLER}-0 --tail=50",),
         cause=f"workload {namespace}/{APPLICATION_CONTROLLER}",
         symptom_of=(ETCD_NOSPACE_CAUSE,),
+        subjects=[
+            Subject(Kind.WORKLOAD, f"{namespace}/{APPLICATION_CONTROLLER}"),
+            Subject(Kind.CONTROLLER, APPLICATION_CONTROLLER, application.metadata.name),
+        ],
     )
 
 

@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects
 from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.cluster.queries.kube.workloads import Job
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_age
@@ -64,6 +65,7 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
             where="cluster",
             expected="expected at least rke2-coredns",
             diagnose=("kubectl -n kube-system get addons,helmcharts",),
+            subjects=[Subject(Kind.MANIFESTS, node.name) for node in ctx.cluster.api_servers],
         )
     # A chart belongs to the platform if its own namespace or that of its release does.
     namespaces = {
@@ -93,6 +95,7 @@ def _check_conditions(charts: list[HelmChart]) -> Iterator[Finding]:
                 "the chart's installation failed",
                 details=(str(chart.failure),),
                 cause=workload_cause(chart.installer),
+                subjects=[Subject(Kind.WORKLOAD, str(chart.installer))],
             )
 
 
@@ -109,6 +112,7 @@ def _check_deletions(ctx: HealthContext, charts: list[HelmChart]) -> Iterator[Fi
                 f"the chart has been uninstalling for {format_age(age)}",
                 diagnose=(chart.metadata.kubectl("describe", "helmchart"), job.kubectl("logs")),
                 cause=_get_cause(chart),
+                subjects=[Subject(Kind.WORKLOAD, str(PendingChart(chart.metadata).installer))],
             )
 
 
@@ -148,7 +152,7 @@ def _check_loops(ctx: HealthContext, releases: Releases) -> Iterator[Finding]:
             message = "Helm keeps upgrading the chart"
             detail = f"its release has reached revision {release.revision}"
             finding = _build_finding("H19.loop", PendingChart(name), message, detail)
-            yield finding.copy_with(level=Level.WARN, urgency=Urgency.AT_RISK)
+            yield finding.copy_with(level=Level.WARN, urgency=Urgency.AT_RISK, subjects=())
 
 
 def _check_missing_releases(
@@ -230,6 +234,7 @@ def _build_finding(code: str, chart: PendingChart, message: str, *details: str) 
         diagnose=(chart.logs_command,),
         namespace=chart.name.namespace,
         cause=workload_cause(chart.installer),
+        subjects=[Subject(Kind.WORKLOAD, str(chart.installer))],
     )
 
 

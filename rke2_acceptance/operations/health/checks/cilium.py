@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects, g
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, value_or_unknown
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import (
@@ -105,7 +106,14 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
     }
     for node in sorted(set(nodes) - cidrs.keys()):
         message = "the node has no CiliumNode, so other nodes have no route to its pods"
-        yield _build_finding("node", node, message, OPERATOR_LOGS, symptom_of=(node_cause(node),))
+        yield _build_finding(
+            "node",
+            node,
+            message,
+            OPERATOR_LOGS,
+            symptom_of=(node_cause(node),),
+            subjects=[Subject(Kind.CONTROLLER, "cilium-operator", node)],
+        )
     networks = sorted(
         (
             (network, node)
@@ -122,7 +130,13 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
     for (first, owner), (second, node) in pairwise(networks):
         if first.overlaps(second):
             message = f"its pod CIDR {second} overlaps {first} of {owner}"
-            yield _build_finding("pod-cidr", node, message, OPERATOR_LOGS)
+            yield _build_finding(
+                "pod-cidr",
+                node,
+                message,
+                OPERATOR_LOGS,
+                subjects=[Subject(Kind.CONTROLLER, "cilium-operator", node)],
+            )
 
 
 def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
@@ -243,6 +257,7 @@ def _check_status(ctx: HealthContext) -> Iterator[Finding]:
             diagnose=(f"kubectl -n kube-system describe daemonset {AGENT_DAEMONSET}",),
             cause=_AGENTS_CAUSE,
             waivable_as=_WAIVABLE_AS_CILIUM,
+            subjects=[Subject(Kind.WORKLOAD, f"kube-system/{AGENT_DAEMONSET}")],
         )
 
 
@@ -406,6 +421,7 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
                 "allow the tunnel (UDP 8472 for VXLAN), ICMP and TCP 4240 between the nodes",
             ),
             symptom_of=(node_cause(subject),),
+            subjects=[Subject(Kind.NETWORK, subject)],
         )
 
 
@@ -509,6 +525,7 @@ def _describe_unknown(
 
 def _classify_gate_finding(code: str, component: str, finding: Finding, **fields: Any) -> Finding:
     """Return a gate's finding about a Cilium component with a code, a cause and these fields."""
+    is_warning = fields.get("level") is Level.WARN
     return Finding(
         finding.observed,
         code=code,
@@ -518,5 +535,8 @@ def _classify_gate_finding(code: str, component: str, finding: Finding, **fields
         cause=f"workload kube-system/{component}",
         waivable_as=(*_WAIVABLE_AS_CILIUM, *finding.waivable_as),
         hint=finding.hint,
+        subjects=()
+        if is_warning
+        else [*finding.subjects, Subject(Kind.WORKLOAD, f"kube-system/{component}")],
         **fields,
     )

@@ -25,6 +25,7 @@ from rke2_acceptance.cluster.queries.requests import (
     KubeGet,
 )
 from rke2_acceptance.cluster.queries.results import ParseError, require_success
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.nodes.api import (
     Readyz,
@@ -158,6 +159,7 @@ def _check_kubelet(
             details=(reason,),
             diagnose=(objects.format_kubectl_hint(result), _format_journal_command(name)),
             symptom_of=(node_cause(name), API_CAUSE, *causes.list_dead_member_ids(name)),
+            subjects=[Subject(Kind.RKE2, name)],
         )
         return
     metrics = objects.parse_response(result, parse_metrics)
@@ -248,6 +250,9 @@ def _check_endpoint(ctx: HealthContext) -> Iterator[Finding]:
             diagnose=("kubectl get --raw '/readyz?verbose'",),
             cause=API_CAUSE,
             symptom_of=(*_ETCD_CAUSES, *causes.list_dead_member_ids(*servers)),
+            subjects=[Subject(Kind.RKE2, ctx.cluster.admin_host)]
+            if ctx.cluster.api_was_down
+            else (),
         )
     elif leave_out_if_not_forwarded(ctx, result, "readiness"):
         # The proxy would answer the same way if the API were down, so an object must be readable.
@@ -282,6 +287,10 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             cause=f"workload kube-system/kube-apiserver-{name}",
             symptom_of=(node_cause(name), *_ETCD_CAUSES, causes.etcd_member_cause(name), API_CAUSE),
             waivable_as=(("H17", f"kube-system/kube-apiserver-{name}"),),
+            subjects=[
+                Subject(Kind.RKE2, name),
+                Subject(Kind.WORKLOAD, f"kube-system/kube-apiserver-{name}"),
+            ],
         )
         return
     metrics = query_api_server_metrics(ctx, node)

@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.kube.services import (
     Webhook,
 )
 from rke2_acceptance.cluster.queries.results import ParseError
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.cluster.queries.x509 import parse_certificates
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.kubelets import measure_age
@@ -87,6 +88,7 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
             urgency=Urgency.CLUSTER_DOWN,
             diagnose=(f"kubectl -n kube-system logs -l component={name} --tail=200",),
             symptom_of=tuple(explanations),
+            subjects=[Subject(Kind.COMPONENT, name)],
         )
 
 
@@ -136,6 +138,7 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
                 diagnose=(service.kubectl("describe", "service"),),
                 cause=workload_cause(service),
                 symptom_of=list_dead_node_ids(*(backend.node_name for backend in backends)),
+                subjects=[Subject(Kind.SERVICE, str(service))],
             )
         elif is_required:
             served.append((name, webhook))
@@ -189,4 +192,5 @@ def check_api_services(ctx: HealthContext) -> Iterator[Finding]:
                 "the APIService is not Available",
                 details=(str(condition),) if condition else (),
                 symptom_of=(workload_cause(backend),) if backend else (),
+                subjects=[Subject(Kind.API_SERVICE, str(item.metadata))],
             )

@@ -8,6 +8,7 @@ from rke2_acceptance.cluster.queries.context import Measurement
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.etcd.causes import (
@@ -121,6 +122,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
                 # While the others have a leader, only this member is cut off.
                 cause=etcd_member_cause(name) if has_quorum else ETCD_QUORUM_CAUSE,
                 symptom_of=("H10.quorum etcd",),
+                subjects=[Subject(Kind.RKE2, name)],
             )
     sample = ctx.query(EtcdStatus).via_all_servers.polling()
 

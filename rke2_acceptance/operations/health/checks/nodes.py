@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_nodes, get_objects
 from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.cluster.queries.kube.nodes import NodeLease, RegisteredNode
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
@@ -118,6 +119,7 @@ def _check_node(ctx: HealthContext, node: RegisteredNode) -> Iterator[Finding]:
                 level=Level.WARN if _PLANNED_WORK.fullmatch(condition.type) else Level.FAIL,
                 cause=cause(name) if cause else "",
                 symptom_of=(node_cause(name),),
+                subjects=[Subject(Kind.NODE, name)],
             )
 
 
@@ -148,6 +150,7 @@ def _check_taints(node: RegisteredNode) -> Iterator[Finding]:
             fix=(fix,),
             cause=f"taint {taint.key}",
             symptom_of=(node_cause(node.name),),
+            subjects=[Subject(Kind.TAINT, node.name)],
         )
 
 
@@ -221,5 +224,6 @@ def _build_node_down_finding(code: str, name: str, message: str, **fields: Any) 
             # A server's kubelet reports to its own API server, which uses its own etcd member.
             *causes.list_dead_member_ids(name),
         ),
+        subjects=[Subject(Kind.RKE2, name), Subject(Kind.NODE, name)],
         **fields,
     )

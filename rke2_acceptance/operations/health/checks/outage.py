@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.operations.health import causes
@@ -64,6 +65,7 @@ def explain_api_outage(ctx: HealthContext) -> Iterator[Finding]:
         diagnose=(format_unit_hint(server.name, "rke2-server"),),
         cause=causes.API_CAUSE,
         suspects=(server.name,),
+        subjects=[Subject(Kind.RKE2, server.name)],
     )
     if found:
         cause, *others = found

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,6 +12,7 @@ from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_objects, g
 from rke2_acceptance.cluster.queries.kube.nodes import NodeLease
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_success
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
 from rke2_acceptance.operations.health import causes
@@ -37,6 +39,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.pods import PodSummary
     from rke2_acceptance.operations.health.context import HealthContext
 
+_RKE2_STATIC_POD: Final = re.compile(
+    r"kube-system/(etcd|kube-(apiserver|scheduler|proxy)|(kube|cloud)-controller-manager)-"
+)
 _ALL_RESTARTS: Final = "restarts:*"
 # The kubelet resets its back-off once a container has run for this long.
 _BACK_OFF_RESET: Final = timedelta(minutes=10)
@@ -98,6 +103,9 @@ def check_container_oom_kills(ctx: HealthContext) -> Iterator[Finding]:
             f"container {container.name} of pod {pod.name} was OOM-killed",
             level=Level.FAIL if pod.namespace == "kube-system" else Level.WARN,
             fix=("Raise the container's memory limit, or find out why it needs more.",),
+            subjects=[Subject(Kind.RESTARTS, pod.workload)]
+            if pod.namespace == "kube-system"
+            else (),
         )
 
 
@@ -122,6 +130,8 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
             fields |= {"symptom_of": outside, "namespace": ""}
         elif pod.node in ignored and pod.started is None:
             fields["symptom_of"] = (f"H17.ignored {pod.node}",)
+        kind = Kind.DELETION if pod.deletion_due else Kind.WORKLOAD
+        fields["subjects"] = _list_subjects(pod, kind)
         yield _build_finding(code, pod, f"pod {pod.name} {message}", **fields)
 
 
@@ -271,6 +281,8 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
             continue
         if restarts := _count_restarts(ctx, pod, boots.get(pod.node, Boots())):
             most = max(most, restarts)
+            # A healthy cluster has occasional restarts, for which no log is read.
+            is_vital = pod.workload.startswith(("kube-system/etcd-", "kube-system/kube-apiserver-"))
             yield _build_finding(
                 "H17.restarts",
                 pod,
@@ -278,6 +290,7 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
                 f"24 hours",
                 level=Level.FAIL if restarts > limit else Level.WARN,
                 occurrences=restarts,
+                subjects=_list_subjects(pod, Kind.RESTARTS) if restarts > limit or is_vital else (),
             )
     ctx.measure_growth(_ALL_RESTARTS, 0)
     ctx.record(Measurement("container_restarts", most, maximum=limit, trend=True))
@@ -350,7 +363,19 @@ def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
                 diagnose=(f"on {name}: sudo journalctl -u {unit} -n 100",),
                 cause=workload_cause(f"kube-system/{component}-{name}"),
                 symptom_of=(node_cause(name), causes.etcd_member_cause(name)),
+                subjects=[
+                    Subject(Kind.MISSING_STATIC_POD, name),
+                    Subject(Kind.WORKLOAD, f"kube-system/{component}-{name}"),
+                ],
             )
+
+
+def _list_subjects(pod: PodSummary, kind: Kind) -> list[Subject]:
+    """Return the pod's workload and, if RKE2 has written the pod's manifest, its node."""
+    subjects = [Subject(kind, pod.workload)]
+    if kind is not Kind.DELETION and _RKE2_STATIC_POD.match(pod.workload) and pod.owner == "Node":
+        subjects.append(Subject(Kind.STATIC_PODS, pod.node))
+    return subjects
 
 
 def _build_finding(code: str, pod: PodSummary, message: str, **fields: Any) -> Finding:

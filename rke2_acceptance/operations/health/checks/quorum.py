@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import Lease
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
@@ -112,6 +113,7 @@ def _check_process(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if etcd refuses or ignores a request from its own host."""
     name = node.name
     outcome = ctx.query(EtcdMetrics).probe(node)
+    pod = Subject(Kind.POD, f"kube-system/etcd-{name}")
     stopped = Finding(
         "etcd is not running",
         code="H10.stopped",
@@ -120,6 +122,7 @@ def _check_process(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         diagnose=(format_unit_hint(name, "rke2-server"),),
         cause=causes.etcd_member_cause(name),
         symptom_of=causes.list_etcd_outage_causes(name),
+        subjects=[Subject(Kind.RKE2, name), pod],
     )
     if outcome is TcpResult.REFUSED:
         yield stopped
@@ -128,6 +131,7 @@ def _check_process(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             observed="etcd hangs: it does not answer even on its own host",
             code="H10.unresponsive",
             diagnose=(f"on {name}: ps -o pid,stat,wchan:20,etime,comm -C etcd",),
+            subjects=(Subject(Kind.HUNG_NODE, name), pod),
         )
 
 
@@ -149,6 +153,7 @@ def _check_through_peers(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             diagnose=(_format_peer_errors(reporters[0]),),
             cause=node_cause(node.name),
             symptom_of=(causes.ETCD_QUORUM_CAUSE,),
+            subjects=[Subject(Kind.RKE2, node.name)],
         )
 
 
@@ -187,6 +192,7 @@ def _describe_lost_quorum(
         suspects=silent,
         # With one server, whatever has stopped it is the whole explanation.
         symptom_of=() if servers[1:] else causes.list_etcd_outage_causes(servers[0]),
+        subjects=[Subject(Kind.RKE2, name) for name in silent],
     )
 
 

@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Urgency
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.cluster.queries.results import require_executed, require_success
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.components.etcd.reclaim import format_crictl
 from rke2_acceptance.components.nodes.installation import Installation
@@ -63,6 +64,7 @@ def check_container_runtime(ctx: HealthContext, node: Node) -> Iterator[Finding]
                 ),
                 cause=node_cause(node.name),
                 symptom_of=(causes.read_only_disk_cause(node.name),),
+                subjects=[Subject(Kind.HUNG_NODE, node.name)],
             )
             return
     require_success(output)

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.results import (
     Unknown,
     require_known,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.backup.token_hash import check_saved_token
 from rke2_acceptance.components.etcd.snapshot_files import (
@@ -98,9 +99,10 @@ def _check_newest(
     ctx: HealthContext, node: Node, newest: ListedSnapshot | None
 ) -> Iterator[Finding]:
     """Yield a finding if the server's newest snapshot failed, is overdue or does not exist."""
+    subjects = [Subject(Kind.SNAPSHOTS, node.name)]
     if newest and newest.defect:
         message = f"the newest snapshot, {newest.name}, {newest.defect}"
-        yield _build_finding(ctx, "H5.failed", node.name, message)
+        yield Finding(_build_finding(ctx, "H5.failed", node.name, message), subjects=subjects)
     disabled = ctx.query(Installation).setting(node, "etcd-disable-snapshots")
     if disabled.lower() in {"true", "yes", "1"}:
         message = "scheduled snapshots are turned off by etcd-disable-snapshots"
@@ -119,14 +121,17 @@ def _check_newest(
             fix=fix,
         )
     elif newest is None:
-        yield _build_finding(ctx, "H5.overdue", node.name, f"{node.name} has no snapshot")
+        yield Finding(
+            _build_finding(ctx, "H5.overdue", node.name, f"{node.name} has no snapshot"),
+            subjects=subjects,
+        )
     else:
         age = (ctx.now - newest.created) / _HOUR
         limit = _get_max_age(ctx, node) / _HOUR
         ctx.record(Measurement("snapshot_age", age, "hours", node.name, maximum=limit))
         if age > limit:
             message = f"the newest snapshot is {age:.0f} hours old; its schedule allows {limit:.3g}"
-            yield _build_finding(ctx, "H5.overdue", node.name, message)
+            yield Finding(_build_finding(ctx, "H5.overdue", node.name, message), subjects=subjects)
 
 
 def _awaits_first_snapshot(ctx: HealthContext, node: Node) -> bool:
@@ -246,6 +251,7 @@ def _measure_copies(
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless S3 or the admin host has a complete copy of a recent snapshot."""
+    uploaders = [Subject(Kind.SNAPSHOTS, node.name) for node in ctx.cluster.etcd_nodes]
     listed = ctx.query(Snapshots).via_api()
     has_records = any(snapshot.in_s3 for snapshot in listed)
     uploads = list_own_uploads(listed, _list_uploading_servers(ctx)) if has_records else []
@@ -261,7 +267,12 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
         message = f"the newest upload, {upload.name}, {upload.defect}"
         diagnose = ("kubectl get etcdsnapshotfiles -o wide",)
         yield Finding(
-            message, code="H6.upload", where="s3", urgency=Urgency.AT_RISK, diagnose=diagnose
+            message,
+            code="H6.upload",
+            where="s3",
+            urgency=Urgency.AT_RISK,
+            diagnose=diagnose,
+            subjects=uploaders,
         )
     has_directory = _has_copy_directory(ctx.cluster)
     is_configured = has_directory or bool(uploads) or _uses_s3(ctx)
@@ -298,6 +309,7 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
             details=tuple(rejected),
             fix=(fix,),
             symptom_of=("H6.upload s3",),
+            subjects=() if has_directory else uploaders,
         )
 
 

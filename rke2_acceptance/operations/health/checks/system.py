@@ -22,6 +22,7 @@ from rke2_acceptance.cluster.queries.host.units import (
 )
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import require_success
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.rancher import SYSTEM_AGENT_UNIT
@@ -206,6 +207,7 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     if restarts > limit:
         message = f"systemd restarted {unit.name} {restarts} times in 24 hours"
     if message:
+        kind = Kind.RKE2_RESTARTS if cause == node_cause(node.name) else Kind.KEEPALIVED
         slow_etcd = [causes.ETCD_SLOW_DISK_CAUSE] if unit.name == "rke2-server.service" else []
         yield Finding(
             message,
@@ -215,6 +217,7 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
             expected=f"expected at most {limit} a day",
             diagnose=(format_unit_hint(node.name, unit.name),),
             symptom_of=(cause, causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE, *slow_etcd),
+            subjects=[Subject(kind, node.name)],
         )
 
 

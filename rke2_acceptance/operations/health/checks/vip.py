@@ -6,10 +6,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.design import check_keepalived_config
 from rke2_acceptance.components.vip.keepalived import Keepalived
@@ -63,6 +65,8 @@ def check_one_holder(
         message = f"no server holds the VIP {vip}"
     else:
         return
+    servers = holders or [node.name for node in ctx.cluster.api_servers]
+    has_keepalived = ctx.cluster.has(Part.KEEPALIVED)
     yield Finding(
         message,
         code=code,
@@ -72,6 +76,7 @@ def check_one_holder(
         diagnose=diagnose,
         cause="" if holders else API_CAUSE,
         symptom_of=(causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE, *symptom_of),
+        subjects=[Subject(Kind.KEEPALIVED, name) for name in servers] if has_keepalived else (),
     )
 
 

@@ -26,6 +26,7 @@ from rke2_acceptance.cluster.queries.kube.storage import (
     StorageClass,
     VolumeAttachment,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.kubelets import query_kubelets
@@ -87,6 +88,7 @@ def _check_any_driver(ctx: HealthContext) -> Iterator[Finding]:
                 diagnose=(pod.kubectl("describe", "pod"),),
                 cause=workload_cause(pod.workload),
                 symptom_of=(node_cause(pod.node),),
+                subjects=[Subject(Kind.POD, str(pod)), Subject(Kind.WORKLOAD, pod.workload)],
             )
     if ctx.cluster.ceph is None:
         ctx.leave_out("Ceph's monitors", "the inventory has no `ceph` table", "H20.monitors")
@@ -162,7 +164,14 @@ def _check_claims(ctx: HealthContext) -> Iterator[Finding]:
             is_overdue = has_consumer and has_lasted(ctx, f"{name} is being provisioned")
         if is_overdue or phase == "Lost":
             fields = {"cause": f"claim {name}", "symptom_of": _STORAGE_CAUSES}
-            yield _build_finding("H20.claim", "pvc", name, f"the claim is {phase}", **fields)
+            yield _build_finding(
+                "H20.claim",
+                "pvc",
+                name,
+                f"the claim is {phase}",
+                subjects=[Subject(Kind.CLAIM, str(name))],
+                **fields,
+            )
         age = seconds_since(ctx, name.deletion_due or ctx.now)
         if claim.deleting and age > ctx.limits.stuck_deletion:
             yield _build_finding(
@@ -195,6 +204,7 @@ def _check_attachments(ctx: HealthContext) -> Iterator[Finding]:
                 attachment.metadata,
                 f"the volume cannot be {verb}: {error.message}",
                 symptom_of=(node_cause(attachment.spec.node_name), *_STORAGE_CAUSES),
+                subjects=[Subject(Kind.ATTACHMENT, str(attachment.metadata))],
             )
 
 
@@ -261,13 +271,26 @@ def _check_volume(ctx: HealthContext, volume: PersistentVolume) -> Iterator[Find
     since = status.last_phase_transition_time or name.exists_since
     if status.phase == "Failed" or (status.phase == "Pending" and not is_recent(ctx, since)):
         yield _build_finding(
-            "H20.volume", "pv", name, f"the volume is {status.phase}", details=details
+            "H20.volume",
+            "pv",
+            name,
+            f"the volume is {status.phase}",
+            details=details,
+            subjects=[Subject(Kind.VOLUME, str(name))],
         )
     is_due = status.phase == "Released" and volume.spec.reclaim_policy == "Delete"
     if is_due and (age := seconds_since(ctx, since)) > ctx.limits.stuck_deletion:
         message = "the volume is Released but has not been deleted"
         fields = {"level": get_level_for_age(ctx, age), "urgency": Urgency.AT_RISK}
-        yield _build_finding("H20.released", "pv", name, message, details=details, **fields)
+        yield _build_finding(
+            "H20.released",
+            "pv",
+            name,
+            message,
+            details=details,
+            subjects=[Subject(Kind.VOLUME, str(name))],
+            **fields,
+        )
 
 
 @needs_api

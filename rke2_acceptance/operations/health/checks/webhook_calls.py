@@ -20,6 +20,7 @@ from rke2_acceptance.cluster.queries.kube.lists import get_objects
 from rke2_acceptance.cluster.queries.kube.services import MutatingWebhooks, ValidatingWebhooks
 from rke2_acceptance.cluster.queries.kube.workloads import WORKLOAD_KINDS
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.operations.health.api_findings import (
@@ -90,6 +91,7 @@ def check_calls(
             diagnose=diagnose,
             cause=workload_cause(service or configuration),
             occurrences=failed[name],
+            subjects=[Subject(Kind.SERVICE, str(service or configuration))],
         )
         if is_broken:
             yield finding
@@ -98,6 +100,7 @@ def check_calls(
                 observed=f"no call of webhook {name} has succeeded yet, although its port is open",
                 level=Level.WARN,
                 urgency=Urgency.AT_RISK,
+                subjects=(),
             )
 
 

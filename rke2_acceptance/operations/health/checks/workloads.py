@@ -26,6 +26,7 @@ from rke2_acceptance.cluster.queries.kube.workloads import (
     Job,
     Workload,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
 from rke2_acceptance.components.pods.dns_service import find_dns_services, list_name_servers
@@ -159,6 +160,7 @@ def _check_controller(
         cause=workload_cause(name),
         waivable_as=tuple(("H17", str(pod)) for pod in broken),
         remaining=controller.remaining_work,
+        subjects=[Subject(Kind.WORKLOAD, str(name))],
         **fields,
     )
 
@@ -215,6 +217,7 @@ def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
             fix=(_FIT_DAEMON_SET,) if state == _FITS_NO_NODE else (),
             cause=workload_cause(workload),
             symptom_of=(workload_cause(f"kube-system/helm-install-{chart.metadata.name}"),),
+            subjects=[Subject(Kind.WORKLOAD, workload)],
         )
 
 
@@ -325,6 +328,7 @@ def check_cni_agents(ctx: HealthContext, code: str, cni: Cni) -> Iterator[Findin
         diagnose=(f"kubectl -n {subject.partition('/')[0]} get daemonsets,pods -o wide",),
         cause=workload_cause(subject),
         symptom_of=(workload_cause(f"kube-system/helm-install-rke2-{cni}"),),
+        subjects=[Subject(Kind.WORKLOAD, subject)],
     )
 
 
@@ -364,6 +368,7 @@ def check_required_workloads(ctx: HealthContext, code: str, *names: str) -> Iter
                 for pod in pods
                 for cause in find_outside_causes(pod, get_nodes(ctx), ctx.skipped)
             ),
+            subjects=[Subject(Kind.WORKLOAD, subject)],
         )
 
 
@@ -407,6 +412,7 @@ def _describe_missing_dns_service(addresses: Sequence[IpAddress]) -> Finding:
         diagnose=("kubectl get services -A",),
         fix=("Restore the DNS Service, with the address that `cluster-dns` gives to pods.",),
         cause=workload_cause(_COREDNS),
+        subjects=[Subject(Kind.SERVICE, _COREDNS)],
     )
 
 
@@ -433,6 +439,7 @@ def _describe_unserved_dns_service(ctx: HealthContext, service: Service) -> Find
             ("H31", _COREDNS),
             *(("H17", str(pod)) for pod in pods if pod.workload == workload),
         ),
+        subjects=[Subject(Kind.SERVICE, str(service))],
     )
 
 
@@ -468,7 +475,7 @@ def check_jobs(ctx: HealthContext) -> Iterator[Finding]:
         is_running = job.status.start_time and not (job.failed or job.complete or job.spec.suspend)
         if is_running and duration > (job.spec.active_deadline_seconds or ctx.limits.job_duration):
             message = f"Job {job.metadata.name} has been running for {format_age(duration)}"
-            yield _build_finding("H32.running", name, job, message)
+            yield _build_finding("H32.running", name, job, message).copy_with(subjects=())
         if parents:
             runs.setdefault(name, []).append(job)
         elif job.failed:
@@ -516,4 +523,5 @@ def _build_finding(
         diagnose=(job.metadata.kubectl("describe", "job"),),
         cause=workload_cause(name),
         namespace=name.namespace,
+        subjects=[Subject(Kind.WORKLOAD, str(name))],
     )

@@ -28,7 +28,6 @@ from rke2_acceptance.operations.health.examination.other_end import list_mention
 from rke2_acceptance.operations.health.examination.subjects import (
     Kind,
     Subject,
-    find_test_object,
     list_subjects,
 )
 from rke2_acceptance.operations.health.policy import adapt_commands
@@ -98,7 +97,7 @@ class ObjectExaminer:
     def _explain_finding(self, finding: Finding) -> Explanation | None:
         """Return the explanation of a finding, or None if nothing is known beyond it."""
         try:
-            chain = self._follow(list_subjects(self.reader, finding), set())
+            chain = self._follow(list_subjects(finding), set())
             return self._describe(finding, chain) if chain else None
         except (InconclusiveError, ParseError):
             # The checks themselves report that the API does not answer.
@@ -111,6 +110,9 @@ class ObjectExaminer:
     def _follow(self, subjects: Iterable[Subject], visited: set[Subject]) -> list[Step]:
         """Return the chain of the first of these subjects that has failed or leads to a failure."""
         for subject in subjects:
+            # The subjects on a host are left to `examine_nodes`.
+            if subject.kind not in _EXAMINERS:
+                continue
             if subject in visited or len(visited) >= _MAX_VISITS:
                 continue
             visited.add(subject)
@@ -148,7 +150,7 @@ class ObjectExaminer:
             fix += (Fix(end.repair_note, Effect.HARMLESS),)
         ctx = self.reader.ctx
         commands = [quote.command for quote in quotes if quote.command]
-        if find_test_object(finding) and not effects:
+        if any(subject.is_temporary for subject in finding.subjects) and not effects:
             # The gate removes its objects before anyone could describe them.
             commands = []
         (advice,) = filter_findings(

@@ -12,7 +12,13 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, split_into_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Fix,
+    add_subjects,
+    split_into_findings,
+)
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.host.units import Unit, Units, format_unit_hint
 from rke2_acceptance.cluster.queries.known_causes import Log
@@ -560,7 +566,7 @@ def _add_agent_cause(causes: Causes, node: Node, agents: PodList, *, needs_opera
         findings = pods.check_one_ready_pod_on_each(
             own_pods, agent.name, [node], Diagnose(agent.hint)
         )
-        finding = Finding(findings[0], code=Cause.CILIUM_AGENT)
+        finding = Finding(add_subjects(findings[0], agent.subjects), code=Cause.CILIUM_AGENT)
         deeper = list(finding.symptom_of)
         if needs_operator and any(pod.phase == "Running" for pod in own_pods):
             deeper.append(Cause.CILIUM_OPERATOR)

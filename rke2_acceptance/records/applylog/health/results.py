@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.inventory.access import OUT_OF_REACH, Reason
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import VALUES, Measurement
 from rke2_acceptance.cluster.queries.findings import HINT_TYPES, Finding, Level, MixedHint, Urgency
+from rke2_acceptance.cluster.queries.subjects import Subject  # noqa: TC001 - msgspec needs it
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.legacy_text import infer_reason_code
 from rke2_acceptance.records.applylog.record import dict_or_empty, list_or_empty
@@ -62,6 +63,10 @@ class _LoggedFields(_RequiredFields, total=False):
     excused_by: str
 
 
+class _FieldsWithSubjects(_LoggedFields):
+    subjects: tuple[Subject, ...]
+
+
 _ATTRIBUTES: Final = {
     **{key: key for key in _LoggedFields.__annotations__},
     "subject": "where",
@@ -84,18 +89,23 @@ def serialize_finding(finding: Finding) -> dict[str, Any]:
         if key in _RequiredFields.__annotations__
         or getattr(finding, name) != getattr(Finding, name)
     }
+    # A failure's subjects reach the examination with its exception, but a warning raises none.
+    is_open_warning = finding.level is Level.WARN and not (finding.waived or finding.excused_by)
+    if is_open_warning and finding.subjects:
+        fields["subjects"] = finding.subjects
     row: dict[str, Any] = json.loads(json.dumps(fields))
     return row
 
 
 def get_findings(record: GateRecord) -> list[Finding]:
     """Return the structured findings of a check's row. Rows of earlier releases have none."""
-    return parse_findings(record.facts)
+    return [decode_finding(row) for row in _decode(record.facts.get(RESULTS), _LoggedFields)]
 
 
-def parse_findings(facts: Mapping[str, Any]) -> list[Finding]:
-    """Return the findings that a check has recorded in its facts."""
-    return [decode_finding(row) for row in _decode(facts.get(RESULTS), _LoggedFields)]
+def list_warnings_to_examine(facts: Mapping[str, Any]) -> list[Finding]:
+    """Return a check's warnings that name a subject, and are neither waived nor excused."""
+    rows = _decode(facts.get(RESULTS), _FieldsWithSubjects)
+    return [decode_finding(row).copy_with(subjects=row["subjects"]) for row in rows]
 
 
 def decode_finding(entry: Mapping[str, Any]) -> Finding:

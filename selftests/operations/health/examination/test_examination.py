@@ -10,15 +10,16 @@ import pytest
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.requests import HostCommand
-from rke2_acceptance.common.findings.catalog import find_entry
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
-from rke2_acceptance.operations.health.causes import keepalived_cause
+from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.operations.health.examination.examine import MAX_NODES, examine_nodes
 from rke2_acceptance.operations.health.examination.explain import NO_CAUSE, _is_refuted
 from rke2_acceptance.records.applylog.explanations import join_restart, only_restarts
-from rke2_acceptance.session.examining import _NODE_FAILURE_CODES, Examiner
+from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.rolls.procedure import load_procedure
+from selftests.operations.health.examination.test_evidence import STOPPED
 from selftests.operations.health.examination.test_reduction import NODE_LOGS, reduce, zap
 from selftests.operations.health.harness import fault, reply
 from selftests.operations.rolls.harness import serve_roll
@@ -149,28 +150,27 @@ def test_a_waiting_gate_of_a_roll_prints_the_cause_once(lab):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(
-    ("code", "is_explained"),
-    [("H10.stopped", True), ("H10.unresponsive", False), ("H10.member", False)],
+    ("kinds", "is_explained"),
+    [([Kind.RKE2], True), ([Kind.HUNG_NODE], False), ([], False)],
 )
-def test_the_effects_of_a_hang_are_not_quoted(lab, tmp_path, code, is_explained):
+def test_the_effects_of_a_hang_are_not_quoted(lab, tmp_path, kinds, is_explained):
     lab.apply(fault("start-fails", node=SERVER, kube_apiserver="a request failed"))
     log_state = SimpleNamespace(open_restore=None)
     ledger = SimpleNamespace(folder=tmp_path, run="1", read=lambda: log_state)
     run = SimpleNamespace(cluster=lab.cluster, client=lab.client, ledger=ledger)
     attempt = SimpleNamespace(gate=SimpleNamespace(id="H10", examines_nodes=False), facts={})
-    error = CheckFailedError(Finding("etcd fails", code=code, where=SERVER))
+    subjects = [Subject(kind, SERVER) for kind in kinds]
+    error = CheckFailedError(Finding("etcd fails", code="H10.stopped", subjects=subjects))
     Examiner(run).explain_failure(attempt, error)
     assert ("a request failed" in str(attempt.facts)) is is_explained
 
 
-@pytest.mark.parametrize(("cause", "nodes"), [("", [SERVER]), (keepalived_cause(SERVER), [])])
-def test_rke2_is_not_examined_for_a_stopped_keepalived(cause, nodes):
-    finding = Finding("the unit has failed", code="H13.stopped", where=SERVER, cause=cause)
-    assert Examiner(SimpleNamespace(cluster=None))._list_failed_nodes(finding) == nodes
-
-
-def test_the_codes_that_are_examined_exist():
-    assert all(map(find_entry, _NODE_FAILURE_CODES))
+@pytest.mark.parametrize(
+    ("name", "kind"), [("rke2-agent.service", Kind.RKE2), ("keepalived.service", Kind.KEEPALIVED)]
+)
+def test_rke2_is_not_examined_for_a_stopped_keepalived(name, kind):
+    (finding,) = check_unit_running(replace(STOPPED, name=name), SERVER)
+    assert finding.subjects == (Subject(kind, SERVER),)
 
 
 def run_suite(directory, faults, *arguments):

@@ -49,7 +49,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.outcomes import GateAttempt
 
 _UNLOGGED_RESTORE_MESSAGE = (
-    "STOP: etcd was restored outside this log. Find out why, then re-run from phase {}."
+    "STOP: etcd was restored outside this log, or every server was replaced. "
+    "Find out which and why, then re-run from phase {}."
 )
 
 

@@ -88,10 +88,10 @@ class Identity(Observer):
         return hashlib.sha256(require_success(authority).stdout).hexdigest()
 
     def get_node_summary(self) -> dict[str, Any]:
-        """Return the worker count and the servers' etcd member names and Node revisions.
+        """Return the worker count, and each server's etcd member name and Node's revision and age.
 
-        A restore changes the names and revisions. The result is empty if the nodes cannot be
-        listed.
+        A restore changes the names and revisions, and a replaced server has a new Node. The result
+        is empty if the nodes cannot be listed.
         """
         request = kube.build_kubectl_get(self.cluster, "nodes")
         try:
@@ -123,17 +123,24 @@ def parse_kube_system_uid(text: str) -> str:
 
 
 def _parse_node_summary(text: str, cluster: Cluster) -> dict[str, Any]:
-    """Extract the worker count, etcd member names and Node revisions from a node list."""
+    """Extract the result of `Identity.get_node_summary` from a node list."""
     nodes = {node.name: node.metadata for node in parse_nodes(text).nodes}
     members = {}
     revisions = {}
+    created = {}
     for name in (node.name for node in cluster.control_planes):
         metadata = nodes.pop(name, Metadata())
         if member := metadata.annotations.get("etcd.rke2.cattle.io/node-name"):
             members[name] = member
+            created[name] = metadata.creation_timestamp
         revision = metadata.resource_version
         # A lab is recreated for each run, so its revisions start over.
         if re.fullmatch("[0-9]{1,18}", revision) and not cluster.rehearsal:
             revisions[name] = int(revision)
     workers = sum(node.name in nodes for node in cluster.workers)
-    return {"workers": workers, "members": members, "revisions": revisions}
+    return {
+        "workers": workers,
+        "members": members,
+        "revisions": revisions,
+        "nodes_created": created,
+    }

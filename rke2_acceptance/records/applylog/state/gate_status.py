@@ -431,8 +431,8 @@ class StatusEvaluator:
                     f"does not count: older than the restore of {_format_line_time(restore_line)}"
                 )
             return (
-                f"does not count: etcd was restored by hand (detected "
-                f"{_format_line_time(restore_line)})"
+                "does not count: etcd was restored by hand, or every server was replaced "
+                f"(detected {_format_line_time(restore_line)})"
             )
         if record.key in self._historical.invalidated:
             return "does not count: another cluster runs here now"

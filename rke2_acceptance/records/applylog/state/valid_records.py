@@ -10,23 +10,22 @@ and while the cluster cannot be identified, so that the next gates can still run
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.milestones import LOCKING
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
-from rke2_acceptance.records.applylog.canonical_json import JSON
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, list_hazards
 from rke2_acceptance.records.applylog.record import (
     GateRecord,
     LineKind,
     LogLine,
-    dict_or_empty,
     parse_name_set,
 )
 from rke2_acceptance.records.applylog.restore import RESTORE_ID
+from rke2_acceptance.records.applylog.state.etcd_members import MemberHistory
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -65,8 +64,7 @@ class ValidRecords:
         self.manual_restore_line: LogLine | None = None  # where the last manual one was detected
         # By drill and run, the first step of each attempt that has no verdict.
         self._open_attempts: dict[str, dict[str | None, LogLine]] = {}
-        self._members: Mapping[str, JSON] = {}
-        self._revisions: Mapping[str, JSON] = {}
+        self._members = MemberHistory()
 
     def get_records(self, identity: str | None) -> dict[str, GateRecord]:
         """Return the valid records by key, for the cluster that currently has this identity.
@@ -91,13 +89,13 @@ class ValidRecords:
             self._update_identity(line)
         elif line.kind is LineKind.STEP and line.fields.get("stales") is True:
             # This is a restore's reset, after which the cluster is rebuilt.
-            self.restore_line, self._members, self._revisions = line, {}, {}
+            self.restore_line = line
+            self._members = MemberHistory()
             if not self.across_restores:
                 self._invalidate_records(_survives_restore_drill)
         elif line.kind is LineKind.STEP and RESTORE_ID in line.fields:
             self.manual_restore_line = line
-            self._members = {}
-            self._revisions = {}
+            self._members = MemberHistory()
             self._invalidate_records(_survives_gated_restore)
         elif line.kind is LineKind.STEP and line.fields.get("step") == LOCKING:
             attempts = self._open_attempts.setdefault(str(line.fields.get("gate")), {})
@@ -154,28 +152,9 @@ class ValidRecords:
             self._reset_cluster_state()
         self.identity = identity
         self.has_workers = bool(line.fields.get("workers", self.has_workers))
-        self._detect_manual_restore(line)
-
-    def _detect_manual_restore(self, line: LogLine) -> None:
-        """Invalidate the records if the identity line shows that etcd was restored by hand.
-
-        Such a restore keeps the identity, but renames every member or lowers every revision. The
-        procedure may keep the records of gates that can never run again.
-        """
-        members, revisions = (
-            dict_or_empty(line.fields.get(key)) for key in ("members", "revisions")
-        )
-        renamed = [members.get(node, name) != name for node, name in self._members.items()]
-        lower = [
-            _has_decreased(revisions.get(node), previous)
-            for node, previous in self._revisions.items()
-        ]
-        if (renamed and all(renamed)) or (lower and all(lower)):
-            self.manual_restore_line, self._members = line, {}
+        if self._members.detect_restore(line):
+            self.manual_restore_line = line
             self._invalidate_records(self._survives_manual_restore)
-        # Each member's first name is kept, because a restore renames the members one at a time.
-        self._members = {**members, **self._members}
-        self._revisions = revisions or self._revisions
 
     def _survives_manual_restore(self, record: GateRecord) -> bool:
         """Return whether the record stays valid after etcd was restored by hand."""
@@ -285,8 +264,3 @@ def was_measured(record: GateRecord | None) -> bool:
     }:
         return False
     return get_finding_codes(record)[0] not in {FindingCode.SKIPPED, FindingCode.NO_RESTORE}
-
-
-def _has_decreased(current: JSON, previous: JSON) -> bool:
-    """Return whether both values are integers and the current one is smaller."""
-    return isinstance(current, int) and isinstance(previous, int) and current < previous

@@ -10,6 +10,7 @@ import inspect
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
+from dataclasses import replace
 from functools import wraps
 from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec
@@ -54,6 +55,7 @@ from rke2_acceptance.components.pods.assertions import (
 )
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.components.preconditions import bastion
+from rke2_acceptance.components.preconditions.checkouts import allow_untracked_files
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
 from rke2_acceptance.components.vip.vip import (
     Vip,
@@ -83,6 +85,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.preconditions.bastion import BastionState
     from rke2_acceptance.components.secrets.at_rest import SecretRef
     from rke2_acceptance.components.vip.vip import VipStatus
+    from rke2_acceptance.session.run import Run
 
 # These are the types of the fixtures that provide a function. `pytest --fixtures` describes them.
 Record = Callable[[str, object], None]
@@ -351,9 +354,21 @@ def assert_bastion_set_up(setup: BastionState, cluster: Cluster) -> None:
     require_no_findings(bastion.check_bastion_setup(setup, cluster))
 
 
-def record_bastion_warnings(record: Record, setup: BastionState, cluster: Cluster) -> None:
+def allow_untracked_after_done(
+    setup: BastionState, run: Run
+) -> tuple[BastionState, tuple[str, ...]]:
+    """After Done, return the setup without its checkout's untracked files, and a warning."""
+    if not run.is_after_done:
+        return setup, ()
+    checkout, warnings = allow_untracked_files(setup.checkout)
+    return replace(setup, checkout=checkout), warnings
+
+
+def record_bastion_warnings(
+    record: Record, setup: BastionState, cluster: Cluster, *other_warnings: str
+) -> None:
     """Record what is unusual about the bastion's setup, but does no harm."""
-    record_warnings(record, bastion.list_bastion_warnings(setup, cluster))
+    record_warnings(record, [*other_warnings, *bastion.list_bastion_warnings(setup, cluster)])
 
 
 def summarize_bastion(setup: BastionState) -> dict[str, Any]:

@@ -121,6 +121,12 @@ class Run(RunState):
             return skippable[1]
         return describe_skipped_phases(phase, self.graph, self.effective_verdicts)
 
+    @property
+    def is_after_done(self) -> bool:
+        """Return whether this very cluster met the Definition of Done before this run."""
+        records = self.ledger.read().historical
+        return bool(records.done_at and self.identity and self.identity == records.identity)
+
     def identify_cluster(self) -> None:
         """Read the cluster's identity, so that records of another cluster do not count.
 

@@ -5,6 +5,7 @@ import re
 from dataclasses import dataclass, field
 from functools import cache, partial
 from importlib import import_module
+from types import SimpleNamespace
 from typing import Any
 
 from rke2_acceptance.cluster.queries.host.units import SERVICE_PROPERTIES
@@ -128,6 +129,7 @@ def run_gate(world, gate, node="", before=frozenset(), standing=None):
         "applied_before": before,
         "current_verdicts": standing or {},
         "statement": raise_not_attested,
+        "run": SimpleNamespace(is_after_done=False),
         **{
             fixture_name: get_observer_class(fixture_name)(world.cluster, world)
             for fixture_name in OBSERVERS

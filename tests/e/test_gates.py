@@ -50,6 +50,7 @@ from ..helpers import (
     SHOW_CILIUM_LOGS,
     Record,
     Statement,
+    allow_untracked_after_done,
     assert_after_cilium_starts,
     assert_bastion_set_up,
     assert_cilium_rolled_out_after_start,
@@ -89,6 +90,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.preconditions.bastion import (
         Provisioning,
     )
+    from rke2_acceptance.session.run import Run
 
 
 @gate(
@@ -96,7 +98,11 @@ if TYPE_CHECKING:
 )
 @soft_checks()
 def test_the_bastion_is_provisioned(
-    get_host: Callable[[str], Host], provisioning: Provisioning, cluster: Cluster, record: Record
+    get_host: Callable[[str], Host],
+    provisioning: Provisioning,
+    cluster: Cluster,
+    record: Record,
+    run: Run,
 ) -> None:
     """Runbook 0 item 9: "Ops01 provisioning — verify BEFORE Phase E"; record exact versions.
 
@@ -124,7 +130,8 @@ def test_the_bastion_is_provisioned(
         assert hosts_json.is_file, f"hosts.json is not a regular file, expected one at {path}"
         assert hosts_json.size > 0, f"hosts.json is empty, expected the inventory at {path}"
     record("provisioning", facts)
-    record_bastion_warnings(record, setup, cluster)
+    setup, untracked = allow_untracked_after_done(setup, run)
+    record_bastion_warnings(record, setup, cluster, *untracked)
     assert_bastion_set_up(setup, cluster)
     tools = join_words(f"{name} {version}" for name, version in facts["versions"].items())
     record(

@@ -52,7 +52,10 @@ from rke2_acceptance.components.ceph.new_nic import (
 )
 from rke2_acceptance.components.ceph.tofu_plan import MissingPlanError
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
-from rke2_acceptance.records.applylog.state.acceptances import find_applied_plan
+from rke2_acceptance.records.applylog.state.acceptances import (
+    find_applied_plan,
+    is_last_passed_plan,
+)
 
 from ..helpers import Blocked, Fact, History, Record, Statement, join_words
 
@@ -79,25 +82,36 @@ def test_the_plan_adds_one_nic(
     try:
         plan = tofu.saved_plan()
     except MissingPlanError:
-        # A plan cannot be made again once it is applied. The gate stays UNKNOWN, but a person may
-        # accept that for the plan that was applied.
+        # A plan cannot be made again once it is applied. Unless its file is no longer required, the
+        # gate stays UNKNOWN, and a person may accept that for the plan that was applied.
         if applied := _find_applied_plan(run):
             record("plan", applied)
-        raise
+        if not (applied and _is_plan_retired(run, applied)):
+            raise
+        message = "the applied plan's file has been deleted, so its earlier verdict stands"
+        record_warnings(record, [Finding(message, level=Level.WARN)])
+        record(
+            "observed",
+            f"The plan with the SHA-256 {applied['sha256']} passed in an earlier run and was "
+            "applied. Its file has been deleted since.",
+        )
+        return
     applied = _find_applied_plan(run)
     summary = summarize_tofu_plan(plan, cluster)
     record("plan", summary)
     warnings = [Finding(text, level=Level.WARN) for text in list_plan_warnings(summary)]
     record_warnings(record, warnings)
     attestation = run.statements.get("F0.apply")
-    is_attested = (applied and applied.get("sha256") == plan.sha256) or (
-        attestation and plan.sha256 in attestation.text.lower()
-    )
+    is_applied = bool(applied and applied.get("sha256") == plan.sha256)
+    is_attested = is_applied or (attestation and plan.sha256 in attestation.text.lower())
     if summary["destroys_nothing"] and not is_attested:
         run.add_note(f"F0.apply needs the SHA-256 of the plan that F0.plan has read: {plan.sha256}")
     findings = check_plan_adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
     require_only_warnings(record, (*findings, *warnings))
-    require_no_findings(check_checkout_on_clean_main(checkouts.tofu_plan_checkout(), cluster))
+    checkout_findings = check_checkout_on_clean_main(
+        checkouts.tofu_plan_checkout(), cluster, allow_untracked=is_applied and run.is_after_done
+    )
+    require_only_warnings(record, (*checkout_findings, *findings, *warnings))
     record(
         "observed",
         f"The plan with the SHA-256 {plan.sha256} changes "
@@ -109,6 +123,13 @@ def test_the_plan_adds_one_nic(
 def _find_applied_plan(run: Run) -> Mapping[str, object] | None:
     """Return the facts of the last plan that was checked, and then attested as applied."""
     return find_applied_plan(run.ledger.read(), "F0.plan", "F0.apply", run.identity)
+
+
+def _is_plan_retired(run: Run, applied: Mapping[str, object]) -> bool:
+    """Return whether the file of the applied plan is no longer required."""
+    if not run.is_after_done:
+        return False
+    return is_last_passed_plan(run.ledger.read(), "F0.plan", applied.get("sha256"), run.identity)
 
 
 @gate("F0.apply")

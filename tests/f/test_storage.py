@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
+    from rke2_acceptance.session.run import Run
 
 
 @gate("F2.enc-i")
@@ -123,6 +124,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     statement: Statement,
     record: Record,
     recorded_facts: History,
+    run: Run,
 ) -> None:
     """Runbook F2: placeholders replaced by reviewed PR; dedicated user, never admin, and pool.
 
@@ -144,9 +146,16 @@ def test_the_driver_may_be_installed_with_what_there_is(
     tested_monitors = [history[-1].get("monitors") if history else None for history in histories]
     monitor_findings = check_csi_monitors_match(config, cluster, tested_monitors)
     require_no_findings(monitor_findings)
-    require_no_findings(check_checkout_on_clean_main(newest.checkout, cluster))
+    checkout_findings = check_checkout_on_clean_main(
+        newest.checkout, cluster, allow_untracked=run.is_after_done
+    )
+    require_no_findings(checkout_findings)
     ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)
-    warnings = (*list_config_warnings(config), *list_key_warnings(require_known(user)))
+    warnings = (
+        *list_config_warnings(config),
+        *list_key_warnings(require_known(user)),
+        *checkout_findings,
+    )
     require_only_warnings(record, (*ceph_findings, *newest.findings, *monitor_findings, *warnings))
     require_attested_fsid_and_pool(statement(), config, cluster)
 

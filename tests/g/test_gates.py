@@ -14,7 +14,7 @@ from rke2_acceptance.api import (
     gate,
     require_no_findings,
 )
-from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings, require_only_warnings
 from rke2_acceptance.cluster.queries.results import value_or_unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_count
@@ -77,6 +77,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
+    from rke2_acceptance.session.run import Run
 
 
 @gate("G.1", claim="the seven pods of Argo CD are Running and Ready")
@@ -276,7 +277,11 @@ def test_the_namespace_that_the_sync_makes_is_active(
 
 @gate("G.10")
 def test_the_pinned_manifest_is_the_recorded_one(
-    argocd_manifest: ArgoCdManifest, cluster: Cluster, record: Record, checkouts: Checkouts
+    argocd_manifest: ArgoCdManifest,
+    cluster: Cluster,
+    record: Record,
+    checkouts: Checkouts,
+    run: Run,
 ) -> None:
     """Runbook G: the SHA-256 is the recorded one; the awk rule splits it into 1 and 58."""
     manifest = argocd_manifest.pinned()
@@ -284,5 +289,7 @@ def test_the_pinned_manifest_is_the_recorded_one(
         record("sha256", manifest.sha256)
         record("observed", f"The pinned manifest has the SHA-256 {manifest.sha256}.")
     findings = check_argocd_manifest(manifest, cluster)
-    findings = findings or check_checkout_on_clean_main(checkouts.bastion_checkout(), cluster)
-    require_no_findings(findings)
+    findings = findings or check_checkout_on_clean_main(
+        checkouts.bastion_checkout(), cluster, allow_untracked=run.is_after_done
+    )
+    require_only_warnings(record, findings)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
@@ -13,6 +14,7 @@ from rke2_acceptance.components.preconditions.ansible_hosts import (
 )
 from rke2_acceptance.components.preconditions.checkouts import (
     NoCheckout,
+    allow_untracked_files,
     check_infrastructure_checkout,
     check_required_adrs_merged,
     require_adrs_attested,
@@ -24,6 +26,7 @@ from rke2_acceptance.components.preconditions.group_variables import (
     summarize_compared_settings,
 )
 from rke2_acceptance.components.preconditions.proxmox import (
+    allow_deleted_snapshots,
     check_vm_snapshots_predate_rke2,
     require_inaccessible_vms_attested,
     summarize_vm_snapshots,
@@ -51,6 +54,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.preconditions.workstation import Workstation
     from rke2_acceptance.components.secrets.at_rest import ProbeSecret
     from rke2_acceptance.components.secrets.encryption import Encryption
+    from rke2_acceptance.session.run import Run
 
 
 @gate("0.1")
@@ -76,7 +80,7 @@ def test_the_decisions_are_merged(
 
 @gate("0.2")
 def test_the_infrastructure_checkout_is_reviewed_and_clean(
-    checkouts: Checkouts, record: Record
+    checkouts: Checkouts, record: Record, run: Run
 ) -> None:
     """Runbook 0.2, STEP 0 gate: `log --oneline -1` shows d553643 or a verified descendant.
 
@@ -85,11 +89,16 @@ def test_the_infrastructure_checkout_is_reviewed_and_clean(
     infrastructure = checkouts.infrastructure()
     summary = summarize_checkout(infrastructure.checkout)
     record("infrastructure", summary)
+    state = "is clean"
+    if run.is_after_done:
+        checkout, warnings = allow_untracked_files(infrastructure.checkout)
+        infrastructure = replace(infrastructure, checkout=checkout)
+        record_warnings(record, warnings)
+        state = "has no modified file"
     require_no_findings(check_infrastructure_checkout(infrastructure))
     record(
         "observed",
-        f"The infrastructure checkout is clean at commit {summary['head']}, which includes the "
-        "fix.",
+        f"The infrastructure checkout {state} at commit {summary['head']}, which includes the fix.",
     )
 
 
@@ -137,7 +146,7 @@ def test_the_ansible_inventory_reaches_every_vm(
 
 @gate("0.6")
 def test_each_vm_has_its_snapshot(
-    proxmox: Proxmox, statement: Statement, cluster: Cluster, record: Record
+    proxmox: Proxmox, statement: Statement, cluster: Cluster, record: Record, run: Run
 ) -> None:
     """Runbook 0.6: `qm snapshot <vmid> pre-rke2-apply` of every VM, from its Proxmox node.
 
@@ -146,6 +155,9 @@ def test_each_vm_has_its_snapshot(
     snapshots = proxmox.snapshots()
     times = summarize_vm_snapshots(snapshots, cluster)
     record("snapshots", times)
+    if run.is_after_done:
+        snapshots, warnings = allow_deleted_snapshots(snapshots)
+        record_warnings(record, warnings)
     findings = check_all(
         lambda: check_vm_snapshots_predate_rke2(snapshots, cluster.limits),
         lambda: require_inaccessible_vms_attested(statement, cluster),
@@ -157,6 +169,8 @@ def test_each_vm_has_its_snapshot(
             f"Proxmox lists the snapshot for {format_count(len(taken), 'VM')}, taken between "
             f"{taken[0]} and {taken[-1]}.",
         )
+    elif snapshots.first_start:
+        record("observed", "Proxmox no longer lists the snapshot for any VM.")
 
 
 @gate("0.7")

@@ -9,7 +9,7 @@ import re
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
@@ -54,7 +54,7 @@ from rke2_acceptance.components.preconditions.finding_helpers import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
@@ -137,6 +137,7 @@ class Checkout:
         changes: the lines of `git status --porcelain`, without the files that OpenTofu leaves;
             unknown if Git is set to skip some files.
         applied_changes: the same, without the untracked files that no playbook loads.
+        tracked_changes: the same, without any untracked file.
     """
 
     location: CheckoutLocation
@@ -145,6 +146,10 @@ class Checkout:
     reviewed: bool | Unknown
     changes: tuple[str, ...] | Unknown
     applied_changes: tuple[str, ...] | Unknown = ()
+    tracked_changes: tuple[str, ...] | Unknown = ()
+
+
+CheckoutT = TypeVar("CheckoutT", bound=Checkout | NoCheckout | Unknown)
 
 
 def get_bastion_checkout_location(cluster: Cluster) -> CheckoutLocation:
@@ -200,6 +205,7 @@ def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Chec
         reviewed=value_or_unknown(lambda: _is_reviewed(location, reviewed, shallow, status)),
         changes=value_or_unknown(lambda: list_changes(is_left_by_tofu)),
         applied_changes=value_or_unknown(lambda: list_changes(_is_stray_file)),
+        tracked_changes=value_or_unknown(lambda: list_changes(_is_untracked)),
     )
 
 
@@ -283,10 +289,14 @@ def _list_uncommitted_changes(
     return ()
 
 
+def _is_untracked(status_line: str) -> bool:
+    """Return whether a line of `git status` is an untracked file or directory."""
+    return status_line.startswith(_UNTRACKED_PREFIX)
+
+
 def _is_stray_file(status_line: str) -> bool:
     """Return whether a line of `git status` is an untracked file that Ansible would not load."""
-    is_untracked = status_line.startswith(_UNTRACKED_PREFIX)
-    return is_untracked and not _LOADED_BY_ANSIBLE.search(status_line)
+    return _is_untracked(status_line) and not _LOADED_BY_ANSIBLE.search(status_line)
 
 
 def _is_left_by_tofu(status_line: str, cluster: Cluster) -> bool:
@@ -294,7 +304,7 @@ def _is_left_by_tofu(status_line: str, cluster: Cluster) -> bool:
 
     Phase F tells the operator to create these files in the checkout, and to keep them there.
     """
-    if cluster.tofu is None or not status_line.startswith(_UNTRACKED_PREFIX):
+    if cluster.tofu is None or not _is_untracked(status_line):
         return False
     path = "/" + status_line.removeprefix(_UNTRACKED_PREFIX).strip('"')
     names = (PurePosixPath(cluster.tofu.plan).name, ".terraform/", ".terraform.lock.hcl")
@@ -380,30 +390,53 @@ def list_untracked_file_warnings(checkout: Checkout | NoCheckout | Unknown) -> F
     if not isinstance(checkout, Checkout) or isinstance(checkout.changes, Unknown):
         return ()
     lines = filter(_is_stray_file, checkout.changes)
-    paths = [line.removeprefix(_UNTRACKED_PREFIX) for line in lines]
+    hint = "move them away before phases F and G, which need a clean checkout"
+    return _warn_about_untracked_files(checkout.location, lines, hint)
+
+
+def allow_untracked_files(checkout: CheckoutT) -> tuple[CheckoutT | Checkout, Findings]:
+    """Return the checkout without any of its untracked files, and a warning about them.
+
+    The gates use this once the Definition of Done was met, because everything is applied by then.
+    """
+    if not isinstance(checkout, Checkout) or isinstance(checkout.changes, Unknown):
+        return checkout, ()
+    lines = filter(_is_untracked, checkout.changes)
+    hint = "commit or remove them before you run Ansible or OpenTofu there, which may load them"
+    warnings = _warn_about_untracked_files(checkout.location, lines, hint)
+    tracked = checkout.tracked_changes
+    return replace(checkout, changes=tracked, applied_changes=tracked), warnings
+
+
+def _warn_about_untracked_files(
+    location: CheckoutLocation, status_lines: Iterable[str], hint: str
+) -> Findings:
+    """Return a warning that lists these untracked files, if there are any."""
+    paths = [line.removeprefix(_UNTRACKED_PREFIX) for line in status_lines]
     if not paths:
         return ()
+    details = truncate_detail_lines(paths)
     warning = Finding(
-        f"{checkout.location} has untracked files",
-        details=truncate_detail_lines(paths),
-        hint="move them away before phases F and G, which need a clean checkout",
-        level=Level.WARN,
+        f"{location} has untracked files", details=details, hint=hint, level=Level.WARN
     )
     return (warning,)
 
 
 def check_checkout_on_clean_main(
-    checkout: Checkout | NoCheckout | Unknown, cluster: Cluster
+    checkout: Checkout | NoCheckout | Unknown, cluster: Cluster, *, allow_untracked: bool = False
 ) -> Findings:
     """Return findings unless the checkout is clean and on origin/main.
 
     This shows that the files that a gate reads there are reviewed. Gates 0.2 and E.0 check for the
-    required commit.
+    required commit. With `allow_untracked`, untracked files are only a warning.
     """
     del cluster  # Tests that were written for earlier releases pass it.
     if not isinstance(checkout, Checkout):
         return check_checkout_clean_and_reviewed(checkout)
-    return check_checkout_clean_and_reviewed(replace(checkout, contains_commit=True))
+    warnings: Findings = ()
+    if allow_untracked:
+        checkout, warnings = allow_untracked_files(checkout)
+    return check_checkout_clean_and_reviewed(replace(checkout, contains_commit=True)) or warnings
 
 
 def summarize_checkout(checkout: Checkout | NoCheckout) -> dict[str, Any]:

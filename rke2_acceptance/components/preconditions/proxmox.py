@@ -18,7 +18,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, check_all
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    Level,
+    check_all,
+)
 from rke2_acceptance.cluster.queries.host import clocks, units
 from rke2_acceptance.cluster.queries.host.files import is_file_missing
 from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
@@ -37,6 +44,7 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.nodes import identity
 from rke2_acceptance.components.preconditions.finding_helpers import truncate_detail_lines
 
@@ -252,6 +260,24 @@ def check_vm_snapshots_predate_rke2(snapshots: ProxmoxSnapshots, limits: Limits)
     return check_all(
         *(partial(_check_vm_snapshot, vm, snapshots.name, started, limits) for vm in snapshots.vms)
     )
+
+
+def allow_deleted_snapshots(snapshots: ProxmoxSnapshots) -> tuple[ProxmoxSnapshots, Findings]:
+    """Return the result without the VMs that lack the snapshot, and a warning about those VMs."""
+    deleted = [
+        vm.machine
+        for vm in snapshots.vms
+        if not isinstance(vm.names, Unknown) and snapshots.name not in vm.names
+    ]
+    if not deleted:
+        return snapshots, ()
+    warning = Finding(
+        f"there is no snapshot {snapshots.name} of {join_abbreviated(deleted)} to roll back to; "
+        "it was required only until the Definition of Done was met",
+        level=Level.WARN,
+    )
+    remaining = tuple(vm for vm in snapshots.vms if vm.machine not in deleted)
+    return replace(snapshots, vms=remaining), (warning,)
 
 
 def _check_vm_snapshot(

@@ -334,6 +334,11 @@ def test_an_untracked_file_only_warns_unless_ansible_loads_it(
     assert get_outcome(lambda: checkouts.check_checkout_clean_and_reviewed(applied))[0] == verdict
     assert bool(checkouts.list_untracked_file_warnings(state)) is (verdict != "FAIL")
 
+    tracked, (warning,) = checkouts.allow_untracked_files(state)
+    after_done, *_ = get_outcome(lambda: checkouts.check_checkout_clean_and_reviewed(tracked))
+    assert after_done == ("UNKNOWN" if hides_a_change else "PASS")
+    assert "has untracked files" in warning
+
 
 def run_docs_gate(cluster, statement):
     queries = Checkouts(cluster, LocalClient())

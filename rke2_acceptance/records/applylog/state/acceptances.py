@@ -81,6 +81,21 @@ def find_applied_plan(
     return applied
 
 
+def is_last_passed_plan(
+    log: LogState, plan_gate: str, digest: object, identity: str | None
+) -> bool:
+    """Return whether the plan with this SHA-256 has passed, and no other was checked since."""
+    has_passed = False
+    for record in map(parse_gate_record, log.lines):
+        if record is None or record.gate != plan_gate or record.identity != identity:
+            continue
+        if checked := get_plan_digest(record.facts):
+            # A run that finds no file also records the applied plan, so only a PASS restores it.
+            is_pass = record.measured_verdict is Verdict.PASS
+            has_passed = checked == digest and (has_passed or is_pass)
+    return has_passed
+
+
 def has_recovered(gate: Gate, log: LogState) -> bool:
     """Return whether the log shows that the cluster has recovered from every run of the drill."""
     return not log.open_undos and not any(

@@ -66,7 +66,9 @@ def _reword_messages(node, *, is_message=False):
 
 def _reword_catalogue(table):
     for key, value in table.items():
-        if isinstance(value, dict):
+        if key == "by_premise":
+            table[key] = {premise: _add_accents(clause) for premise, clause in value.items()}
+        elif isinstance(value, dict):
             _reword_catalogue(value)
         elif key in _CATALOGUE_TEXTS and isinstance(value, str):
             table[key] = _add_accents(value)

@@ -19,8 +19,6 @@ HOST_COMMAND = re.compile(
 )
 # `build_inconclusive_error` and `check_nodes` put the host in front of these.
 COMPLETED_LATER = {
-    "sudo apt install traceroute",
-    "sudo apt install iputils-arping",
     "systemctl cat NAME",
 }
 ADVICE_NAME = re.compile(r"(?i)(\w+_)?(hint|diagnose|fix)")

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Limits
     from rke2_acceptance.cluster.queries.subjects import Subject
-    from rke2_acceptance.common.findings.repairs import Edit, Precondition
+    from rke2_acceptance.common.findings.repairs import Edit, Precondition, Premise
 
 T = TypeVar("T")
 
@@ -64,6 +64,7 @@ class Fix(str):  # noqa: SLOT000
         otherwise: What to do instead if that could not be confirmed.
         edits: How it changes RKE2's settings, if it does.
         location: The words that name the settings file. They are left out if a role writes it.
+        premise: What it assumes. The text is then a clause, to which the condition is prepended.
     """
 
     effects: frozenset[Effect] = frozenset()
@@ -71,6 +72,7 @@ class Fix(str):  # noqa: SLOT000
     otherwise: str = ""
     edits: Edit | None = None
     location: str = ""
+    premise: Premise | None = None
 
     def __new__(
         cls,
@@ -80,9 +82,11 @@ class Fix(str):  # noqa: SLOT000
         otherwise: str = "",
         edits: Edit | None = None,
         location: str = "",
+        premise: Premise | None = None,
     ) -> Self:
         """Create a repair, or one step of a repair."""
-        fix = super().__new__(cls, text)
+        fix = super().__new__(cls, f"{premise.condition}{text}" if premise else text)
+        fix.premise = premise
         fix.effects = frozenset(effects)
         fix.requires = tuple(requires)
         fix.otherwise = otherwise

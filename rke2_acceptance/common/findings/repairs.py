@@ -1,7 +1,8 @@
-"""What a repair can declare about itself: its effects, and what must be true before it is safe."""
+"""What a repair can declare about itself: its effects, its preconditions and its premise."""
 
 from collections.abc import Collection
 from enum import StrEnum
+from typing import Final
 
 
 class Effect(StrEnum):
@@ -49,6 +50,40 @@ class Precondition(StrEnum):
     POD_LACKS_NETWORK = "pod-lacks-network"
     CNI_POD_IS_REPLACEABLE = "cni-pod-is-replaceable"
     ADDRESSES_HAVE_LEAKED = "addresses-have-leaked"
+
+
+class Premise(StrEnum):
+    """What a step assumes about the operating system, the routing mode or a chart's installer."""
+
+    SELINUX = "selinux"
+    APPARMOR = "apparmor"
+    RED_HAT = "red-hat"
+    TUNNEL = "tunnel"
+    NATIVE_ROUTING = "native-routing"
+    PACKAGED_CNI = "packaged-cni"
+    OWN_CNI = "own-cni"
+    PACKAGED_DNS = "packaged-dns"
+    PACKAGED_NGINX = "packaged-nginx"
+    HELM_CONTROLLER = "helm-controller"
+
+    @property
+    def condition(self) -> str:
+        """Return the words with which a step begins until its premise is confirmed."""
+        return f"If {_PREMISE_STATEMENTS[self]}, "
+
+
+_PREMISE_STATEMENTS: Final = {
+    Premise.SELINUX: "SELinux is enforcing on the node",
+    Premise.APPARMOR: "the node uses AppArmor",
+    Premise.RED_HAT: "the node runs RHEL or a related distribution",
+    Premise.TUNNEL: "the pod network uses a tunnel",
+    Premise.NATIVE_ROUTING: "Cilium uses native routing",
+    Premise.PACKAGED_CNI: "RKE2 installed the CNI",
+    Premise.OWN_CNI: "you installed the CNI yourself",
+    Premise.PACKAGED_DNS: "RKE2 installed CoreDNS",
+    Premise.PACKAGED_NGINX: "this is RKE2's own ingress-nginx",
+    Premise.HELM_CONTROLLER: "RKE2's Helm controller installs this chart",
+}
 
 
 def describe_conditions(effects: Collection[Effect]) -> str:

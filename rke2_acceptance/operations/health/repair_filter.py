@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import TYPE_CHECKING, Final, TypeAlias, cast
 
 from rke2_acceptance.cluster.queries.finding_catalog import list_further_steps, list_repair_steps
-from rke2_acceptance.cluster.queries.findings import Diagnose, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Diagnose, Fix, Level, reword
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_pods
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown
-from rke2_acceptance.common.findings.repairs import Effect, Precondition
+from rke2_acceptance.common.findings.repairs import Effect, Precondition, Premise
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.spare_quorum import query_etcd_state
@@ -20,9 +20,10 @@ from rke2_acceptance.components.nodes.killall import REPLACE_KILLALL, describe_k
 from rke2_acceptance.components.nodes.path_lookup import LookupClient
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE, RestoreGuards
 from rke2_acceptance.operations.health.policy import is_tenant_namespace
+from rke2_acceptance.operations.health.premises import measure_premise
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.context import Context
@@ -66,12 +67,14 @@ class Situation:
         measured: The preconditions that hold. One that is unknown does not.
         endangered_mounts: The mounts with RKE2's data that `rke2-killall.sh` could remove.
         is_about_tenant: Whether the repair is for a workload outside the platform.
+        premises: Whether each premise holds. One that is unknown is absent.
     """
 
     is_restore_open: bool = False
     measured: Collection[Precondition] = ()
     endangered_mounts: Sequence[str] | Unknown = _NOT_EXAMINED
     is_about_tenant: bool = False
+    premises: Mapping[Premise, bool] = field(default_factory=dict)
 
 
 def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[str, ...]:
@@ -81,7 +84,7 @@ def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[str, ...]
     """
     printed: list[str] = []
     replacement: tuple[str, ...] = ()
-    for step in map(_as_fix, steps):
+    for step in _apply_premises(map(_as_fix, steps), situation.premises):
         objection = _find_objection(step, situation)
         if not objection and (not replacement or step.effects == _HARMLESS):
             printed.append(step)
@@ -89,6 +92,16 @@ def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[str, ...]
             replacement = objection
             printed.extend(Withheld(text, Effect.HARMLESS) for text in replacement)
     return tuple(printed)
+
+
+def _apply_premises(steps: Iterable[Fix], premises: Mapping[Premise, bool]) -> Iterator[Fix]:
+    """Yield the steps that the facts do not contradict, without the conditions that they prove."""
+    for step in steps:
+        if step.premise is None or step.premise not in premises:
+            yield step
+        elif premises[step.premise]:
+            clause = reword(step, step.removeprefix(step.premise.condition))
+            yield _as_fix(reword(step, clause[:1].upper() + clause[1:]))
 
 
 def _as_fix(step: str) -> Fix:
@@ -147,19 +160,36 @@ def filter_findings(
             return measurement(replace(ctx, client=client), nodes)
         return False
 
+    @cache
+    def look_up(premise: Premise, nodes: tuple[Node, ...], has_failed: bool) -> dict[Premise, bool]:
+        if premise is Premise.HELM_CONTROLLER and Precondition.INSTALLER_IS_IDLE in measured:
+            return {premise: True}
+        client = LookupClient(cast("BatchClient", ctx.client), may_send=may_send and has_failed)
+        with suppress(InconclusiveError, ParseError):
+            return measure_premise(replace(ctx, client=client), premise, nodes)
+        return {}
+
     def filter_finding(finding: Finding) -> Finding:
         # A hint without a label is stored with the steps that only read, but it may be a repair.
         is_labelled = bool(finding.fix) or isinstance(finding.hint, Diagnose)
         unlabelled = () if is_labelled else finding.diagnose
         steps = tuple(map(_as_fix, (*unlabelled, *list_repair_steps(finding))))
+        names = finding.where.split(", ")
+        nodes = tuple(nodes_by_name[name] for name in names if name in nodes_by_name)
+        premises: dict[Premise, bool] = {}
+        for step in steps:
+            if step.premise:
+                premises |= look_up(step.premise, nodes, finding.level is Level.FAIL)
+        if premises:
+            # This comes first, so that nothing is measured for a step that does not apply.
+            steps = tuple(_apply_premises(steps, premises))
+            finding = finding.copy_with(fix=steps)
         if all(step.effects == _HARMLESS and not step.requires for step in steps):
             return finding
         effects = {effect for step in steps for effect in step.effects} - _HARMLESS
         # A check that passes gains no round trip for a repair that declares nothing. A whole run
         # has already read every node's unit.
         is_urgent = finding.level is Level.FAIL or bool(effects)
-        names = finding.where.split(", ")
-        nodes = tuple(nodes_by_name[name] for name in names if name in nodes_by_name)
         confirmed = set(measured)
         if effects & _NEEDS_SPARE_QUORUM and measure(_can_spare_each, nodes, is_urgent):
             confirmed.add(Precondition.ETCD_CAN_SPARE_NODE)

@@ -12,7 +12,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix, Urgency
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import ConfigMap
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_pods
-from rke2_acceptance.common.findings.repairs import Edit, Effect
+from rke2_acceptance.common.findings.repairs import Edit, Effect, Premise
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.components.cilium.release import CONFIG_MAP_NAME, parse_cilium_config
@@ -120,7 +120,7 @@ def check_service_proxy(ctx: Context) -> Iterator[Finding]:
         restart = "Then restart RKE2 on one node at a time, servers first."
         replace = (
             "Or set `kubeProxyReplacement: true`, `k8sServiceHost: localhost` and "
-            "`k8sServicePort: 6443` in the HelmChartConfig rke2-cilium."
+            "`k8sServicePort: 6443` in Cilium's values."
         )
         fix = [
             Fix(enable, Effect.HARMLESS, edits=Edit.SERVER_SETTING),
@@ -128,6 +128,13 @@ def check_service_proxy(ctx: Context) -> Iterator[Finding]:
         ]
         if cni is Cni.CILIUM:
             fix.append(Fix(replace, Effect.CHANGES_ETCD, Effect.STOPS))
+            fix.append(
+                Fix(
+                    "set those values in the HelmChartConfig rke2-cilium.",
+                    Effect.CHANGES_ETCD,
+                    premise=Premise.PACKAGED_CNI,
+                )
+            )
         yield Finding(
             f"kube-proxy is disabled and {cni} does not replace it, so Services do not work",
             code="H17.kube-proxy",

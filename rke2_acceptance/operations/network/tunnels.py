@@ -29,9 +29,9 @@ _AGENT_PODS: Final = {
     Cni.CILIUM: ("kube-system", "k8s-app=cilium"),
 }
 _INTERFACE_SETTINGS: Final = {
-    Cni.CANAL: "`flannel.iface` in the HelmChartConfig rke2-canal",
-    Cni.FLANNEL: "`--iface` in `flannel.args` of the HelmChartConfig rke2-flannel",
-    Cni.CALICO: "the node address autodetection in the HelmChartConfig rke2-calico",
+    Cni.CANAL: "`flannel.iface` in Canal's chart values",
+    Cni.FLANNEL: "`--iface` in `flannel.args` of Flannel's chart values",
+    Cni.CALICO: "the node address autodetection in Calico's chart values",
 }
 # Cilium sends the pods' packets into these with eBPF, so no route leads to them.
 _CILIUM_TUNNELS: Final = ("cilium_vxlan", "cilium_geneve")

@@ -66,7 +66,9 @@ def join_restart(steps: Iterable[str]) -> tuple[str, ...]:
     """Put a restart on the line of the correction that it follows, if both are sentences."""
     lines: list[str] = []
     for step in steps:
-        if lines and only_restarts(step) and lines[-1].endswith(".") and step.endswith("."):
+        # After a step with a premise, the restart would seem to depend on that premise too.
+        can_join = lines and lines[-1].endswith(".") and not getattr(lines[-1], "premise", None)
+        if can_join and only_restarts(step) and step.endswith("."):
             lines[-1] += f" {step}"
         else:
             lines.append(step)

@@ -61,7 +61,7 @@ def api_with_nslookup(stdout, rc=0, stderr=""):
 def test_only_dns_answers_determine_the_verdict(gate, stdout, rc, verdict):
     actual, output, _ = run_gate(api_with_nslookup(stdout, rc), gate)
     assert actual == verdict, output
-    [repair] = get_cause("cluster-dns-unreachable").list_steps()
+    repair = "\n".join(get_cause("cluster-dns-unreachable").list_steps())
     assert output.replace(f"\n{repair}", "").isprintable()
 
 

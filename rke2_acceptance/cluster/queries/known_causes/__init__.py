@@ -20,7 +20,7 @@ import msgspec
 import yaml
 
 from rke2_acceptance.cluster.queries.findings import Fix
-from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
+from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition, Premise
 from rke2_acceptance.common.messages.text import elide_middle
 from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 
@@ -111,6 +111,8 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         source: The public report, manual or source file in which it is described.
         effects: What `repair` does. Without any, it is withheld while a restore is open.
         edits: How `repair` changes RKE2's settings, if it does.
+        by_premise: Further steps of `repair` that suit only some clusters. Each is a clause that
+            can follow its premise's condition. `meaning` and `repair` must suit every cluster.
         removal: A branch of `repair` that deletes or disables something. It is left out if that
             thing is measured to be in use.
         restart: The restart of RKE2 that follows `repair`. It can be withheld by itself.
@@ -142,6 +144,7 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     source: str
     effects: frozenset[Effect] = frozenset()
     edits: Edit | None = None
+    by_premise: dict[Premise, str] = {}
     removal: str = ""
     restart: str = ""
     match: Patterns = Patterns([])
@@ -161,6 +164,10 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     if_member_runs: str = ""
     if_password_is_not_stored: str = ""
 
+    def __hash__(self) -> int:
+        """Return the hash of the name, because `by_premise` has none."""
+        return hash(self.name)
+
     def is_shown_by(self, key: str) -> bool:
         """Return whether a line that matches it says enough to suspect it."""
         if not self.is_wrapper:
@@ -174,6 +181,8 @@ class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         names = {"unit": unit, "settings": settings}
         repair = f"{self.repair} {self.removal}".rstrip()
         steps = [Fix(repair.format_map(names), *self.effects, edits=self.edits)]
+        for premise, clause in self.by_premise.items():
+            steps.append(Fix(clause.format_map(names), *self.effects, premise=premise))
         if self.restart:
             steps.append(Fix(self.restart.format_map(names), Effect.STOPS_NODE))
         if rest := self.disruptive:

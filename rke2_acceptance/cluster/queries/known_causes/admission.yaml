@@ -6,7 +6,7 @@ default_logs: [cluster]
 pod-security:
   match: ['violates podsecurity']
   meaning: Pod Security Admission refuses the pod, as it does in most namespaces under a CIS profile
-  repair: Give the pod the quoted securityContext. If it needs those privileges, set the label pod-security.kubernetes.io/enforce=privileged on its namespace only, or exempt that namespace in a file of your own that `pod-security-admission-config-file` names.
+  repair: Give the pod the quoted securityContext in its workload's manifest or chart values. If it needs those privileges, set the label pod-security.kubernetes.io/enforce=privileged on its namespace only, or exempt that namespace in a file of your own that `pod-security-admission-config-file` names.
   effects: [changes-etcd]
   source: SUSE KB 000021724
 rancher-namespace-webhook:
@@ -27,7 +27,7 @@ webhook-certificate:
   match: ['failed calling webhook.*x509: ']
   logs: [journal, cluster]
   meaning: the API server does not accept an admission webhook's certificate
-  repair: Renew the webhook's certificate, and make the caBundle in its webhook configuration match it.
+  repair: If the error is about a date, check the servers' clocks first. Otherwise have the tool that installed the webhook renew its certificate and the caBundle in its webhook configuration.
   effects: [changes-etcd]
   source: SUSE KB 000020415
 secret-webhook:
@@ -49,14 +49,19 @@ webhook-without-backend:
 pod-unreachable-from-api:
   match: ['(failed calling webhook|failing or missing response from).*(timeout exceeded|i/o timeout|timed out|deadline exceeded|no route|code 502)']
   meaning: the API server gets no answer from the pod behind a webhook or an aggregated API
-  repair: 'If that pod is Ready, check the pod network from the servers to its node: the overlay''s port (UDP 8472, or 4789 with Calico), firewalld, the CNI''s interface, checksum offloading on the VXLAN interface, NetworkPolicies and NO_PROXY. `rke2-acceptance network` tests it.'
+  repair: If that pod is Ready, check NetworkPolicies, NO_PROXY, the hosts' firewalls and the pod network from the servers to its node, which `rke2-acceptance network` tests.
+  by_premise:
+    tunnel: check the tunnel's UDP port between the nodes (by default 8472, 4789 with Calico, or 6081 with Geneve), and checksum offloading on its interface.
+    native-routing: check that each node has a route to the other nodes' pod ranges, and that the network between them passes the pods' addresses.
   effects: [harmless]
   source: rancher/rke2-docs:docs/known_issues.md
   is_symptom: true
 ingress-snippets:
   match: ['snippet directives are disabled', 'contains risky annotation']
   meaning: ingress-nginx refuses snippet annotations, which newer versions do by default
-  repair: 'Replace the snippet with ordinary annotations. If you trust everyone who can create an Ingress, you can instead set `controller.allowSnippetAnnotations: true` and `controller.config.annotations-risk-level: Critical` in the HelmChartConfig rke2-ingress-nginx. Snippets can read the controller''s Secrets.'
+  repair: 'Replace the snippet with ordinary annotations. If you trust everyone who can create an Ingress, you can instead set `controller.allowSnippetAnnotations: true` and `controller.config.annotations-risk-level: Critical` in the chart''s values. Snippets can read the controller''s Secrets.'
+  by_premise:
+    packaged-nginx: set the values in the HelmChartConfig rke2-ingress-nginx.
   effects: [changes-etcd]
   source: kubernetes/ingress-nginx#13095
 run-as-non-root:
@@ -68,6 +73,6 @@ run-as-non-root:
 permission-missing:
   match: ['user "system:serviceaccount:\S+" cannot \w+ resource']
   meaning: the quoted service account lacks a permission
-  repair: Check that the chart's roles and bindings exist and are of the same version as the image. Otherwise grant the account only the quoted verb on the quoted resource.
+  repair: Check that the chart's roles and bindings exist, name the account's namespace, and are of the same version as the image. Otherwise, in the chart or manifest, grant the account only the quoted verb on the quoted resource.
   effects: [changes-etcd]
   source: kubernetes/apiserver:pkg/endpoints/handlers/responsewriters/errors.go

@@ -100,9 +100,11 @@ etcd-downgrade:
   source: etcd-io/etcd:server/etcdserver/version/downgrade.go
 etcd-permissions:
   match: ['server/(db|tls)/etcd\S*: permission denied']
-  meaning: etcd may not open its own files, as after the CIS profile or SELinux was turned on
+  meaning: etcd may not open its own files, as after the CIS profile was turned on
   diagnose: sudo ls -l /var/lib/rancher/rke2/server/db
-  repair: With a CIS profile, give server/db/etcd and all files in it to the user etcd. With SELinux, restore its labels. If RKE2 was run by hand, its umask must be 0022. Do not delete or restore the data.
+  repair: With a CIS profile, give server/db/etcd and all files in it to the user etcd. If RKE2 was run by hand, its umask must be 0022. Do not delete or restore the data.
+  by_premise:
+    selinux: restore that directory's SELinux labels with `restorecon -R`.
   effects: [harmless]
   source: rancher/rke2#1494
 etcd-locked:

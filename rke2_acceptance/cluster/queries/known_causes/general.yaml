@@ -26,7 +26,7 @@ certificate-out-of-date:
 name-unresolved:
   match: ['lookup \S+( on \S+)?: (no such host|server misbehaving)']
   meaning: DNS does not resolve the quoted name
-  repair: Correct the name, or create its Service or DNS record. For a name outside the cluster, check the node's resolver, to which CoreDNS forwards. Pods do not see the node's /etc/hosts.
+  repair: Check the name, and that its Service or DNS record exists. For a name outside the cluster, or if the server is "misbehaving", check the node's resolver, to which CoreDNS forwards. Pods do not see the node's /etc/hosts.
   effects: [changes-etcd]
   source: golang/go:src/net/net.go
   is_general: true

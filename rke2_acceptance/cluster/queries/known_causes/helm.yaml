@@ -33,13 +33,17 @@ helm-ownership:
 crd-stored-version:
   match: ['status\.storedversions\S* invalid value']
   meaning: the chart's CRD lacks the quoted version, in which the cluster has stored objects of that kind
-  repair: 'First save all objects of the chart''s CRDs, and set `failurePolicy: abort` in its HelmChartConfig, because a reinstall can delete the CRDs and their objects. With the earlier CRD, rewrite the objects in a version that the new one has, and then take the quoted version out of the CRD''s `status.storedVersions`. Do not delete the CRD or the HelmChart.'
+  repair: 'First save all objects of the chart''s CRDs, because a reinstall can delete them. With the earlier CRD, rewrite the objects in a version that the new one has, and then take the quoted version out of the CRD''s `status.storedVersions`. Do not delete the CRD.'
+  by_premise:
+    helm-controller: 'set `failurePolicy: abort` in its HelmChartConfig before you change anything else, and do not delete the HelmChart.'
   effects: [changes-etcd]
   source: rancher/rke2-charts#729
 helm-apply-conflict:
   match: ['conflict occurred while applying object', '(installation|upgrade) failed: .*apply failed with \d+ conflict']
   meaning: the quoted field was changed outside Helm, and Helm 4 does not overwrite a field that another manager owns
-  repair: 'If the change should stay, put it into the chart''s values. To let Helm take the field back, set `forceConflicts: true` in the spec of the HelmChartConfig or the HelmChart, if this release of RKE2 has that field. Do not delete the HelmChart, which would uninstall the release.'
+  repair: If the change should stay, put it into the chart's values.
+  by_premise:
+    helm-controller: 'you can let Helm take the field back with `forceConflicts: true` in the spec of the HelmChartConfig or the HelmChart, if this release of RKE2 has that field. Do not delete the HelmChart, which would uninstall the release.'
   effects: [changes-etcd]
   source: k3s-io/helm-controller#343
 helm-removed-api:
@@ -77,7 +81,9 @@ service-address-taken:
 helm-values:
   match: ['failed to parse /config/', 'values don''t meet the spec', 'yaml parse error on', '^error: (?!.*\bcrds?\b).*(execution error at|template: \S+/templates/|failed: \S+/templates/\S+:\d)', '^error: (installation|upgrade) failed: .*(cannot unmarshal|error validating data| is invalid: (?!status\.|.*field is immutable))']
   meaning: the chart's values are invalid, or do not fit this version of the chart
-  repair: 'Correct `valuesContent` in the HelmChartConfig or the HelmChart, at its source: the file in server/manifests on every server, or the cluster''s settings in Rancher. The job then runs again. Do not delete the HelmChart, which would uninstall the release.'
+  repair: Correct the chart's values at their source.
+  by_premise:
+    helm-controller: they are the `valuesContent` of the HelmChartConfig or the HelmChart, in server/manifests on every server or in Rancher. Do not delete the HelmChart, which would uninstall the release.
   effects: [changes-etcd]
   source: helm/helm:pkg/cli/values/options.go
 helm-immutable-field:
@@ -95,8 +101,10 @@ helm-hook:
   is_symptom: true
 helm-repository:
   match: ['is not a valid chart repository']
-  meaning: the job cannot fetch the chart's repository
-  repair: Check `repo`, `repoCA` and `authSecret` in the HelmChart, and that pods can resolve and reach that address, through the proxy if there is one.
+  meaning: Helm cannot fetch the chart's repository
+  repair: Check the repository's address, CA and credentials, and that pods can resolve and reach it, through the proxy if there is one.
+  by_premise:
+    helm-controller: those settings are `repo`, `repoCA` and `authSecret` in the HelmChart.
   effects: [harmless]
   source: helm/helm:pkg/cmd/repo_add.go
   is_wrapper: true

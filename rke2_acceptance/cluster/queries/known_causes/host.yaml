@@ -9,7 +9,7 @@ inotify-limit:
   meaning: the host has reached its limit of inotify instances, watches or open files
   repair: Raise fs.inotify.max_user_instances to 8192 and fs.inotify.max_user_watches to 524288 in /etc/sysctl.d, and load that file.
   effects: [harmless]
-  restart: Then restart {unit}.
+  restart: Then restart {unit} if the error is from RKE2, the kubelet or containerd.
   source: rancher/rke2-docs:docs/install/requirements.md
   is_logged_once: true
 kernel-limit:
@@ -27,7 +27,7 @@ disk-full:
   logs: [node, cluster]
   meaning: a file system that {program} writes to has no space or no inodes left
   diagnose: sudo df -h /var/lib/rancher/rke2 /var/log
-  repair: Free or add space. Do not delete anything in server/db, which holds etcd's data and snapshots. If `df` and `df -i` show room, a kernel limit was reached instead, for example on inotify, keys or cgroups.
+  repair: Free or add space on that disk or volume. Do not delete anything in server/db, which holds etcd's data and snapshots. If `df` and `df -i` show room, a kernel limit was reached instead, for example on inotify, keys or cgroups.
   effects: [harmless]
   source: kairos-io/kairos#2682
 read-only:
@@ -151,29 +151,33 @@ apparmor-parser:
   restart: Then restart {unit}.
   source: rancher/rke2#1773
 # The output of a probe or of a hook is about the container's own programs, and not about the host.
+# So is a bare `exec` error, unless it names one of RKE2's programs.
 fapolicyd:
-  match: ['^(?!.*(probe failed|st(art|op) ?hook)).*(fork/exec|^exec) \S+: operation not permitted', '^(?!.*(probe failed|st(art|op) ?hook)).*error while loading shared libraries.*operation not permitted']
+  match: ['^(?!.*(probe failed|st(art|op) ?hook)).*(fork/exec |^exec (?=\S*(rancher|rke2|etcd|kube-|runc|containerd|pause)))\S+: operation not permitted', '^(?!.*(probe failed|st(art|op) ?hook)).*error while loading shared libraries.*operation not permitted']
   logs: [node, message]
-  meaning: a policy of the host forbids one of RKE2's programs, which is what fapolicyd does without rules for RKE2
-  diagnose: systemctl is-active fapolicyd
-  repair: 'If fapolicyd runs, give /etc/fapolicyd/rules.d/80-rke2.rules a line `allow perm=any all : dir=DIRECTORY` for each of /var/lib/rancher/, /opt/cni/, /run/k3s/ and /var/lib/kubelet/, and for any other data directory. Run `sudo fagenrules --load`, and restart fapolicyd. Otherwise allow those directories in the host''s security agent.'
+  meaning: the host does not permit one of RKE2's programs to run, usually because of a security policy
+  repair: Look for the denial in the host's audit log and in the log of any security agent, and allow RKE2's directories in the policy that it names.
+  by_premise:
+    red-hat: 'check whether fapolicyd runs. If so, give /etc/fapolicyd/rules.d/80-rke2.rules a line `allow perm=any all : dir=DIRECTORY` for each of /var/lib/rancher/, /opt/cni/, /run/k3s/, /var/lib/kubelet/ and any other data directory. Run `sudo fagenrules --load`, and restart fapolicyd.'
   effects: [stops]
   restart: Then restart {unit}.
   source: rancher/rke2#3454
 execution-denied:
-  match: ['^(?!.*(probe failed|st(art|op) ?hook)).*(fork/exec|^exec) \S+( failed)?: permission denied']
+  match: ['^(?!.*(probe failed|st(art|op) ?hook)).*(fork/exec |^exec (?=\S*(rancher|rke2|etcd|kube-|runc|containerd|pause)))\S+( failed)?: permission denied']
   logs: [node, message]
-  meaning: the host denies the execution of one of RKE2's programs, usually because of a noexec mount or SELinux
+  meaning: the host denies the execution of one of RKE2's programs, usually because of a noexec mount
   diagnose: findmnt -T /var/lib/rancher/rke2
-  repair: If that file system has the option noexec, remount it with exec, also in /etc/fstab. Otherwise check the program's mode and, with SELinux, install rke2-selinux and run `restorecon` on it.
+  repair: If that file system has the option noexec, remount it with exec, also in /etc/fstab. Otherwise check the program's mode.
+  by_premise:
+    selinux: install rke2-selinux, and run `restorecon` on the program.
   effects: [harmless]
   restart: Then restart {unit}.
   source: k3s-io/k3s#7372
 execution-blocked:
-  match: ['^(?!.*(probe failed|st(art|op) ?hook)).*(fork/exec|^exec) \S+: exec format error']
+  match: ['^(?!.*(probe failed|st(art|op) ?hook)).*(fork/exec |^exec (?=\S*(rancher|rke2|etcd|kube-|runc|containerd|pause)))\S+: exec format error']
   logs: [node, message]
   meaning: the host refuses to execute one of RKE2's programs
-  repair: Compare the host's architecture with that of the installed RKE2 and its image archives, and check that the quoted file is not empty or cut off. If both are right, exempt RKE2's data directory from the host's IMA policy.
+  repair: Compare the host's architecture with that of the installed RKE2 and its image archives, and check that the quoted file is not empty or cut off. If both are right, check whether an IMA policy of the host rejects it.
   effects: [harmless]
   restart: Then restart {unit}.
   source: rancher/rke2#5469

@@ -31,6 +31,11 @@ firewalld:
   repair: Disable firewalld, as RKE2's manual asks. If it has to stay, open RKE2's ports, and trust the pod and Service ranges.
   effects: [stops]
   source: rancher/rke2-docs:docs/known_issues.md
+selinux:
+  meaning: SELinux is enforcing without RKE2's policy, so containers may not start
+  repair: Install the packages container-selinux and rke2-selinux.
+  effects: [harmless]
+  source: rancher/rke2-docs:docs/security/selinux.md
 network-manager:
   meaning: NetworkManager may change the routes of the network plugin's interfaces
   repair: Put `unmanaged-devices=interface-name:flannel*;interface-name:cali*;interface-name:tunl*;interface-name:vxlan*.calico` under `[keyfile]` in /etc/NetworkManager/conf.d/rke2-canal.conf, and reload NetworkManager.

@@ -13,21 +13,21 @@ registry-http:
 registry-certificate:
   match: ['(pull|pulling|unpack|get runtime) image.*x509: ']
   meaning: the node does not accept the certificate of the registry, or of a proxy before it
-  repair: If the certificate has expired or lacks the name, renew it. Otherwise name its CA as `tls.ca_file` in registries.yaml on each node, under `configs` and the endpoint's exact name and port.
+  repair: If the error is about a date or a name, check the node's clock and who answers at that address, and then have the certificate renewed. If it is about an unknown CA that you trust, name that CA as `tls.ca_file` in registries.yaml on each node, under `configs` and the endpoint's exact name and port.
   effects: [harmless]
-  restart: Then restart RKE2 on those nodes, one at a time.
+  restart: Then restart RKE2, one node at a time, if you have changed registries.yaml.
   source: rancher/rke2-docs:docs/install/private_registry.md
 registry-rate-limit:
   match: ['(pull|pulling|unpack|get runtime) image.*(toomanyrequests|429 too many)']
   meaning: the registry limits this address's or account's pulls
   repair: Wait for the limit to end, or give registries.yaml an account or a mirror for that registry.
   effects: [harmless]
-  restart: Then restart RKE2 on those nodes, one at a time.
+  restart: Then restart RKE2, one node at a time, if you have changed registries.yaml.
   source: rancher/rke2-docs:docs/install/private_registry.md
 registry-credentials:
   match: ['(pull|pulling|unpack|get runtime) image.*(401 unauthorized|403 forbidden|access denied|authorization failed)']
-  meaning: the registry refuses the pull, because the credentials are missing or wrong or the repository does not exist
-  repair: Check the image's name. Then correct the pod's imagePullSecrets, or `auth` in registries.yaml under `configs` and the endpoint's exact name and port. RKE2 reads that file only when it starts.
+  meaning: the registry or a proxy refuses the pull, usually because the credentials are missing or wrong or the repository does not exist
+  repair: Check the image's name, and whether a proxy or the registry blocks the node's address. For a private image, correct the pod's imagePullSecrets, or `auth` in registries.yaml under `configs` and the endpoint's exact name and port. RKE2 reads that file only when it starts.
   effects: [changes-etcd]
   source: rancher/rke2-docs:docs/install/private_registry.md
 image-incomplete:

@@ -34,11 +34,14 @@ container-without-sandbox:
     steps: If it has exited, remove only that container with `crictl rm`.
     effects: [deletes]
     requires: [node-is-down, etcd-can-spare-node]
-selinux:
+security-profile:
   match: ['proc/\S*attr/\w+: (invalid argument|permission denied)']
   logs: [node, message]
-  meaning: the host's SELinux or AppArmor policy keeps containers from starting
-  repair: With SELinux, install the packages container-selinux and rke2-selinux. Otherwise look for denials in the audit log.
+  meaning: the host's security module refuses the label or profile of a new container
+  repair: Check that the host has the label or profile that the pod's securityContext names.
+  by_premise:
+    selinux: install the packages container-selinux and rke2-selinux.
+    apparmor: look for AppArmor's denials with `sudo journalctl -k -g DENIED` on the node.
   effects: [harmless]
   source: rancher/rke2-docs:docs/security/selinux.md
   disruptive:
@@ -48,8 +51,10 @@ selinux:
 runtime-blocked:
   match: ['copy bootstrap data to pipe: write init-p: broken']
   logs: [node, message]
-  meaning: runc's first process ends before it can start a container, usually because security software or SELinux blocks it
-  repair: Exempt RKE2's data directory and /run/k3s from any antivirus or security agent on the host. With SELinux, install rke2-selinux, and look for denials in the audit log.
+  meaning: runc's first process ends before it can start a container, as it does if it is killed or blocked
+  repair: Check in the kernel's log whether it was OOM-killed, as happens with a very low memory limit. If an antivirus or a security agent has blocked it, exempt RKE2's data directory and /run/k3s there.
+  by_premise:
+    selinux: install rke2-selinux, and look for denials in the audit log.
   effects: [harmless]
   source: SUSE KB 000021691
 overlayfs:

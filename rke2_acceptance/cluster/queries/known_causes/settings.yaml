@@ -154,9 +154,11 @@ datastore:
   is_wrapper: true
 access-denied:
   match: ['(open|mkdir|mkdirat|stat|chmod|chown|rename|unix) /\S+: (\w+: )?permission denied']
-  meaning: '{program} may not use the quoted path, because of SELinux or of the path''s owner and mode'
-  diagnose: sudo ausearch -m avc -ts recent
-  repair: 'If the audit log shows a denial, install container-selinux and rke2-selinux, set `selinux: true`, and run `restorecon` on the quoted path. Otherwise correct its owner and mode; root may be denied on NFS.'
+  meaning: '{program} may not use the quoted path'
+  repair: Check the owner and mode of the path and of its directories. Root may be denied on NFS.
+  by_premise:
+    selinux: 'look for a denial with `sudo ausearch -m avc -ts recent`. If there is one, install container-selinux and rke2-selinux, set `selinux: true`, and run `restorecon` on the path.'
+    apparmor: look for AppArmor's denials with `sudo journalctl -k -g DENIED` on the node.
   effects: [harmless]
   edits: in-part
   restart: Then restart {unit}.

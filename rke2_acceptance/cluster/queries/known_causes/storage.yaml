@@ -17,14 +17,18 @@ file-system-damaged:
   source: longhorn/longhorn#2779
 local-path-denied:
   match: ['(create directory|mkdir) \S*/local-path-provisioner\S* permission denied']
-  meaning: the helper pod may not write to the provisioner's directory, usually because of its SELinux label
-  repair: If SELinux is enforcing, give that directory on the node the type container_file_t with `semanage fcontext` and `restorecon -R`. Otherwise correct its owner and mode.
+  meaning: the helper pod may not write to the provisioner's directory
+  repair: Check that directory's owner and mode on the node.
+  by_premise:
+    selinux: give the provisioner's directory on the node the type container_file_t with `semanage fcontext` and `restorecon -R`.
   effects: [harmless]
   source: rancher/rke2-selinux#28
 local-path-helper:
   match: ['failed to create volume \S+ create process timeout']
   meaning: the helper pod of the local-path provisioner does not create the volume's directory
-  repair: Read the log and the events of the pod helper-pod-create in the provisioner's namespace, which exists only during an attempt. With SELinux, give the provisioner's directory the type container_file_t. Without a registry, provide the helper's image.
+  repair: Read the log and the events of the pod helper-pod-create in the provisioner's namespace, which exists only during an attempt. Without a registry, provide the helper's image.
+  by_premise:
+    selinux: give the provisioner's directory on the node the type container_file_t with `semanage fcontext` and `restorecon -R`.
   effects: [harmless]
   source: rancher/rke2-selinux#28
   is_symptom: true
@@ -43,7 +47,7 @@ volume-program-missing:
 file-system-rejected:
   match: ['wrong fs type, bad option, bad superblock on /dev/', 'mount failed: .*unknown filesystem type']
   meaning: the node's kernel refuses the volume's file system, because it does not support its type, a feature or a mount option, or because the file system is damaged
-  repair: Read `dmesg` on the pod's node, which gives the reason. Unknown features need a newer kernel, or new volumes that are formatted without them. Also check the volume's fsType and mountOptions. Do not format a volume that has data.
+  repair: Read `dmesg` on the pod's node, which gives the reason. If it names unknown features, format new volumes without them, or use a kernel that has them. Also check the volume's fsType and mountOptions. Do not format a volume that has data.
   effects: [changes-etcd]
   source: ceph/ceph-csi#966
 iscsi-missing:
@@ -69,7 +73,7 @@ volume-attached-elsewhere:
 no-storage-class:
   match: ['no storage class is set']
   meaning: the claim names no StorageClass, and no volume fits it
-  repair: RKE2 comes without a storage provisioner. Install one and make its StorageClass the default, or create a matching PersistentVolume.
+  repair: Create the claim with a `storageClassName` that `kubectl get storageclasses` lists, or make one class the default. If there is none, install a storage provisioner, because RKE2 comes without one.
   effects: [changes-etcd]
   source: kubernetes/kubernetes:pkg/controller/volume/persistentvolume/pv_controller.go
 
@@ -93,8 +97,9 @@ s3-denied:
   match: ['(initialize s3 client|existence of bucket|snapshot.* to s3).*(access denied|failed to get credentials|does not exist in our records|signature we calculated)']
   logs: [journal, cluster]
   meaning: S3 does not accept RKE2's credentials for this bucket
-  repair: If the servers use an IAM role and earlier uploads worked, RKE2 may have kept credentials that have expired. Restart RKE2 on one server at a time, and upgrade it for a release that renews them. If keys are set, check `etcd-s3-access-key` and `etcd-s3-secret-key`. The bucket's policy must let the role or the keys list, read and write.
-  effects: [stops-node]
+  repair: Check `etcd-s3-access-key` and `etcd-s3-secret-key`, or the Secret or IAM role that replaces them. The bucket's policy must let that account list, read and write.
+  effects: [harmless]
+  restart: Restart RKE2 on one server at a time if you have changed its settings, or if it has kept the expired credentials of an IAM role.
   source: rancher/rke2#8119
 s3-secret:
   match: ['(failed to get config|ignoring s3 configuration) from etcd-s3-config-secret']

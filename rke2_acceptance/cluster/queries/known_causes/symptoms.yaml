@@ -70,10 +70,10 @@ resource-pressure:
 etcd-joins-itself:
   match: ['failed to get etcd memberlist for']
   meaning: this server cannot list etcd's members for a joining server, which is itself if `server` leads back to it
-  repair: Let the load balancer send port 9345 only to servers that have started, or name a running server in `server`.
+  repair: Check that this server's etcd runs. If this server is itself joining, let the load balancer send port 9345 only to servers that have started, or name a running server in `server`.
   effects: [harmless]
   edits: in-part
-  restart: Then restart {unit}.
+  restart: Then restart {unit} if you have changed `server`.
   source: rancher/rke2#5804
   is_symptom: true
 static-pod-manifest:
@@ -102,7 +102,7 @@ iptables-missing:
 cni-not-ready:
   match: ['container runtime network not ready']
   meaning: the CNI has not been set up on this node
-  repair: Read the events and the log of the CNI's pod on this node, or install a CNI if `cni` is none.
+  repair: Read the events and the log of the CNI's pod on this node. Install a CNI only if the cluster has none yet.
   effects: [changes-etcd]
   source: kubernetes/kubernetes:pkg/kubelet/kubelet.go
   is_symptom: true
@@ -140,20 +140,22 @@ etcd-unavailable:
   is_symptom: true
 leader-election-lost:
   match: ['leader ?election lost']
-  meaning: '{program} exited because it could not renew its lease, usually because etcd or the API server was too slow'
-  repair: Check etcd's quorum, its disk's latency and the host's load.
+  meaning: '{program} exited because it could not renew its lease, usually because etcd or the API server was slow or unreachable'
+  repair: Check that it reaches the API server. Then check etcd's quorum, its disk's latency and the host's load.
   effects: [harmless]
   source: kubernetes/kubernetes:cmd/kube-controller-manager/app/controllermanager.go
   is_symptom: true
   is_general: true
 
 file-denied:
-  match: ['\b(open(\(\))?|mkdir|create (directory|file)) \W?/(?!proc/|sys/)\S+ (failed \(13: )?permission denied']
+  match: ['\b(open(\(\))?|mkdir|create (directory|file)) \W?/(?!(host/?)?(proc|sys)/)\S+ (failed \(13: )?permission denied']
   logs: [cluster]
-  meaning: the container may not use the quoted file, because of SELinux or the file's owner
-  repair: If SELinux is enforcing on the node, find the denial with `ausearch -m avc -ts recent`. Install the current container-selinux and rke2-selinux, set `selinux` to true for RKE2, and restore the labels of the denied path with `restorecon -R`. If there is no denial, make the file's owner fit the pod's runAsUser and fsGroup.
+  meaning: the container may not use the quoted file
+  repair: Compare the file's owner and mode with the pod's runAsUser and fsGroup.
+  by_premise:
+    selinux: look for a denial with `sudo ausearch -m avc -ts recent`. If there is one, install the current container-selinux and rke2-selinux, set `selinux` to true for RKE2, and run `restorecon -R` on the denied path.
+    apparmor: look for AppArmor's denials with `sudo journalctl -k -g DENIED` on the node.
   effects: [harmless]
-  edits: in-part
   source: rancher/rke2#308
   is_symptom: true
 watched-kind-missing:
@@ -168,7 +170,7 @@ kubelet-unreachable:
   match: [':10250/(metrics|stats).*(timeout|timed out|deadline exceeded|no route|unreachable|refused)']
   logs: [cluster]
   meaning: the pod cannot reach a kubelet
-  repair: Open TCP 10250 between all nodes and from the pod range, and check that the quoted address is the right one for that node.
+  repair: Check that the quoted address is the right one for that node, and that its kubelet runs. If so, check that TCP 10250 is open from the other nodes and from the pod range.
   effects: [harmless]
   source: rancher/rke2-docs:docs/install/requirements.md
   is_symptom: true
@@ -176,7 +178,7 @@ api-service-unreachable:
   match: ['\b(10|172)\.\d+\.0\.1\]?:443\b.*(i/o timeout|timed out|deadline exceeded|no route|unreachable|refused)']
   logs: [cluster]
   meaning: the pod cannot reach the API through the Service `kubernetes`
-  repair: Check that kube-proxy works on the pod's node, that no firewall (firewalld, ufw) drops traffic from pods, and that the node reaches the Service's endpoints on port 6443. Cilium without kube-proxy needs k8sServiceHost and k8sServicePort in its values.
+  repair: Check that kube-proxy or its replacement works on the pod's node, that no NetworkPolicy or firewall drops the pod's traffic, and that the node reaches the Service's endpoints on port 6443. Cilium without kube-proxy needs k8sServiceHost and k8sServicePort in its values.
   effects: [changes-etcd]
   source: rancher/rke2-docs:docs/known_issues.md
   is_symptom: true
@@ -184,7 +186,10 @@ cluster-dns-unreachable:
   match: ['lookup \S+ on 10\.\d+\.0\.10:53: .*(timeout|timed out|deadline exceeded|no route|unreachable|refused)']
   logs: [cluster]
   meaning: the pod gets no answer from the cluster's DNS
-  repair: 'If CoreDNS is Ready, check the pod network between the nodes: the overlay''s port (UDP 8472, or 4789 with Calico), firewalld, and checksum offloading on the VXLAN interface. `rke2-acceptance network` tests it.'
+  repair: If CoreDNS is Ready, check its log, NetworkPolicies, the hosts' firewalls and the pod network, which `rke2-acceptance network` tests.
+  by_premise:
+    tunnel: check the tunnel's UDP port between the nodes (by default 8472, 4789 with Calico, or 6081 with Geneve), and checksum offloading on its interface.
+    native-routing: check that each node has a route to the other nodes' pod ranges, and that the network between them passes the pods' addresses.
   effects: [harmless]
   source: rancher/rke2-docs:docs/known_issues.md
   is_symptom: true
@@ -193,7 +198,9 @@ cni-pod-not-ready:
   logs: [cluster]
   meaning: the CNI has not been set up on the node
   cni_fault: the CNI's agent has not set up the node
-  repair: Read the log of the CNI's pod on that node, or of its Helm job if there is no such pod. Install a CNI if `cni` is none.
+  repair: Read the log of the CNI's pod on that node, or the events of its DaemonSet if there is no such pod. Install a CNI only if the cluster has none yet.
+  by_premise:
+    packaged-cni: the log of its Helm job shows why a DaemonSet is missing.
   effects: [changes-etcd]
   source: projectcalico/calico:cni-plugin/pkg/plugin/plugin.go
   is_symptom: true

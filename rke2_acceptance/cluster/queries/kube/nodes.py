@@ -131,6 +131,7 @@ class _NodeInfo(Struct, frozen=True):
     system: str = field(name="operatingSystem", default="")
     kubelet_version: str = ""
     kernel_version: str = ""
+    os_image: str = ""
 
 
 class _NodeStatus(Status, frozen=True):

@@ -71,9 +71,7 @@ H16.missing:
   diagnose: >-
     Read RKE2's journal on the node. If the node was removed on purpose, remove it from the
     inventory.
-  repair: >-
-    Look in RKE2's journal on the node for why it cannot join. If it was removed on purpose, remove
-    it from the inventory.
+  repair: Correct the error in RKE2's journal, or remove a retired node from the inventory.
   effects: [starts]
 
 H16.unlisted:
@@ -166,9 +164,7 @@ H17.crash-loop:
   diagnose: >-
     Read the pod's events and the log of the container's previous run, and find out what last
     changed.
-  repair: >-
-    Correct the error in the log of the container's previous run, or roll back the workload's last
-    change.
+  repair: Correct the error in the log of the container's previous run.
   effects: [changes-etcd]
 
 H17.not-ready:
@@ -183,9 +179,7 @@ H17.not-ready:
   meaning: A pod has not become Ready.
   limit: It fails after {transition} s.
   diagnose: The pod's events say what it is waiting for.
-  repair: >-
-    Provide what the pod's events say it is waiting for: a node with room, its image, a volume, a
-    network or a passing readiness probe.
+  repair: Provide what the pod's events say it is waiting for.
   effects: [changes-etcd]
 
 H17.ignored:
@@ -217,9 +211,7 @@ H17.restarts:
   meaning: A container has restarted in the last 24 hours, and not because its node rebooted.
   limit: It warns about any restart, and fails above {pod_restarts} restarts.
   diagnose: Look at how the container last ended, and at whether the node has rebooted.
-  repair: >-
-    See why the container last exited, and correct its error, memory limit or liveness probe. If all
-    pods of a node have restarted, find out whether the node keeps rebooting.
+  repair: Find out why the container last exited, and correct that.
   effects: [changes-etcd]
 
 H17.static-pod:
@@ -260,9 +252,7 @@ H18.no-leader:
   limit: >-
     It fails if the leader's Lease has expired, and was last renewed over {leader_lease_age} s ago.
   diagnose: Read the component's log on each server.
-  repair: >-
-    Fix the error in the component's log. The component needs a valid certificate and an API server
-    that accepts writes.
+  repair: Correct the error in the component's log.
   effects: [harmless]
 
 H19.missing:
@@ -310,9 +300,8 @@ H19.release:
     Do not delete the HelmChart or set its failurePolicy to reinstall, because both uninstall the
     release.
   repair: >-
-    Correct the error in the Job's log, and the Job then tries again. The controller keeps replacing
-    that Job, so reading its log may take several tries. Do not delete the HelmChart or set
-    its failurePolicy to reinstall, because both uninstall the release.
+    Correct the error in the Job's log. Do not delete the HelmChart or set its failurePolicy to
+    reinstall, because both uninstall the release.
   effects: [changes-etcd]
 
 H19.uninstalling:
@@ -361,9 +350,7 @@ H20.released:
   meaning: A released volume with the reclaim policy Delete has not been deleted.
   limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
   diagnose: Read the log of the volume's provisioner.
-  repair: >-
-    Correct the error in the provisioner's log, such as missing credentials or a volume that is
-    still attached.
+  repair: Correct the error in the provisioner's log.
   effects: [changes-etcd]
 
 H20.attachment:
@@ -384,9 +371,7 @@ H20.driver:
     mounted.
   limit: A pod may take {transition} s to start.
   diagnose: Read the events of the driver's pods, and check that its chart is still installed.
-  repair: >-
-    Correct what the events of the driver's pods report, or install the driver's chart again if it
-    is gone.
+  repair: Correct what the pods' events report, or install the driver's chart if it is gone.
   effects: [changes-etcd]
 
 H20.monitors:
@@ -410,7 +395,7 @@ H20.space:
   meaning: A mounted volume is running out of space.
   limit: >-
     It warns below {volume_free_warning_percent} % free, and fails below {volume_free_percent} %.
-  repair: Delete data, or request more storage in the claim.
+  repair: Delete data, or request more storage in the claim's manifest.
   effects: [changes-etcd]
 
 H20.inodes:
@@ -538,7 +523,7 @@ H30.rollout:
   meaning: The rollout of a workload is stuck.
   limit: It fails after {transition} s without progress, or at the workload's own deadline.
   diagnose: Read the events and the logs of the new pods.
-  repair: Repair the new pods, or roll the workload back to its previous revision.
+  repair: Repair the new pods, or revert the change at its source, such as Git.
   effects: [changes-etcd]
 
 H30.misscheduled:
@@ -581,10 +566,7 @@ H31.no-endpoint:
   diagnose: >-
     Read the events and the logs of the DNS pods, or the events of their Deployment if there are
     none.
-  repair: >-
-    Restore the Service if it is gone, and scale the DNS Deployment up if it has no pods. Otherwise
-    fix what the pods' events and logs report, such as an error in the Corefile or a forwarding
-    loop.
+  repair: Restore the DNS Service or Deployment, or correct what the pods' events and logs report.
   effects: [changes-etcd]
 
 H31.cache:
@@ -648,7 +630,7 @@ H33.quota:
   policy: []
   meaning: A namespace has almost used up a ResourceQuota, so new objects may be rejected.
   limit: It warns above {quota_used_percent} % of the quota.
-  repair: Raise the quota, or remove what the namespace no longer needs.
+  repair: Raise the quota in its manifest, or remove what is no longer needed.
   effects: [changes-etcd]
 
 H33.autoscaler:

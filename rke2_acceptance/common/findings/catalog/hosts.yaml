@@ -449,7 +449,7 @@ H12.skew:
 H12.unsynchronized:
   policy: [caused-by-restart]
   meaning: The node's kernel reports that its clock is not synchronized.
-  repair: Enable chrony or systemd-timesyncd, and let it reach its time servers on UDP 123.
+  repair: Check that the host's time service runs, and reaches its servers on UDP 123.
   effects: [harmless]
 
 H13.firewalld:
@@ -590,9 +590,9 @@ H40.conntrack:
     It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
     %.
   repair: >-
-    Find the workload that opens the connections, or add a higher `conntrack-max-per-core=N` to
-    `kube-proxy-arg` in the node's RKE2 configuration, which takes effect when RKE2 restarts.
-    Raising the sysctl net.netfilter.nf_conntrack_max helps at once, but only until RKE2 restarts.
+    Find the workload that opens the connections, or raise the sysctl
+    net.netfilter.nf_conntrack_max. If kube-proxy runs, also raise `conntrack-max-per-core=N` in
+    `kube-proxy-arg`, or the sysctl lasts only until RKE2 restarts.
   effects: [harmless]
   edits: in-part
 
@@ -622,9 +622,7 @@ H41.transmit-errors:
 H41.forwarding:
   policy: []
   meaning: IP forwarding was turned off after RKE2 had started, which cuts off the node's pods.
-  repair: >-
-    Turn forwarding on with `sysctl -w` and in /etc/sysctl.d. Otherwise a hardening file or a
-    network manager such as Wicked turns it off again when the sysctls are reloaded.
+  repair: Turn forwarding on with `sysctl -w`, and in /etc/sysctl.d so that a reload keeps it on.
   effects: [harmless]
 
 H41.io-errors:

@@ -33,7 +33,7 @@ network.tcp:
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
     fails.
-  repair: Remove the rule that drops TCP, or turn off checksum offload on the tunnel's interface.
+  repair: Remove the rule that drops TCP, or turn off checksum offload.
   effects: [harmless]
 
 network.udp:
@@ -42,7 +42,7 @@ network.udp:
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
     fails.
-  repair: Remove the rule that drops UDP, or turn off checksum offload on the tunnel's interface.
+  repair: Remove the rule that drops UDP, or turn off checksum offload.
   effects: [harmless]
 
 network.host:

@@ -39,8 +39,7 @@ H25.error:
     `cilium status` reports an error for a component.
   limit: A pod may take {transition} s to start.
   diagnose: Read the log of that Cilium pod, and find out what last changed in Cilium's values.
-  repair: >-
-    Correct the error in the log of that Cilium pod, or revert the last change to Cilium's values.
+  repair: Correct the error in the log of that Cilium pod.
   effects: [changes-etcd]
 
 H25.warning:
@@ -48,10 +47,8 @@ H25.warning:
   meaning: >-
     `cilium status` reports a warning for a component.
   limit: There is no threshold, and it only warns.
-  repair: >-
-    Read the log of that Cilium pod. If endpoints are not ready, find their pods and have them
-    replaced.
-  effects: [stops]
+  repair: Read the log of that Cilium pod.
+  effects: [harmless]
 
 H25.addresses:
   policy: []
@@ -71,7 +68,7 @@ H25.identities:
 H25.pod-network:
   policy: [caused-by-restart]
   meaning: Cilium's own probes do not reach a node through the pod network.
-  repair: Allow the tunnel (UDP 8472 for VXLAN), ICMP and TCP 4240 between the nodes.
+  repair: Allow the pod network's traffic, ICMP and TCP 4240 between the nodes.
   effects: [harmless]
 
 H25.probes-disabled:

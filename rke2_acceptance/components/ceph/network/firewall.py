@@ -380,7 +380,7 @@ def check_nat_limited_to_wan(
         has_source_nat |= is_outbound and standby_only is not _WanOnly.YES
         if wan_only is _WanOnly.NO and kind != _UNKNOWN_IPTABLES_TARGET:
             condition = f"{'oifname' if is_outbound else 'iifname'} {excerpt(wans[0])}"
-            detail = f"without {condition} it would hide the nodes from {cluster.network.ceph}"
+            detail = f"it lacks {condition}, and the runbook allows NAT only on the WAN"
             finding = make_finding(f"{location} is not limited to the WAN", details=[detail])
             findings.append(_add_repair(finding))
         elif wan_only is not _WanOnly.YES:

@@ -99,7 +99,12 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
 
     killall = f"`{format_killall_command(node, state.paths)}`"
     steps = [reword(step, step.replace(_KILLALL, killall)) for step in suspicion.fix]
-    situation = Situation(evidence.is_restore_open, evidence.measured, evidence.endangered_mounts)
+    situation = Situation(
+        evidence.is_restore_open,
+        evidence.measured,
+        evidence.endangered_mounts,
+        premises=evidence.host.premises,
+    )
     has_host_cause = topic in {None, Topic.STATIC_PODS} and bool(evidence.host.causes)
     return Explanation(
         node.name,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
@@ -16,6 +16,7 @@ from rke2_acceptance.components.nodes.start_rules.host_rules import (
     query_host,
 )
 from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
+from rke2_acceptance.operations.health.premises import get_host_premises
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.context import Context
     from rke2_acceptance.cluster.queries.query import Query
+    from rke2_acceptance.common.findings.repairs import Premise
     from rke2_acceptance.components.nodes.start_rules.host import Host
 
 _HARMFUL_AFTER_START: Final = {"read-only", "execution-denied", "port-in-use", "localhost-unknown"}
@@ -38,12 +40,14 @@ class HostEvidence:
         violations: The failed rules with which RKE2 may start nevertheless.
         unusual: A difference from a stock host that is suspected if nothing else is.
         observations: The other findings, and what differs from a stock host and from its peers.
+        premises: Whether the premises about its operating system hold.
     """
 
     causes: Sequence[Finding] = ()
     violations: Sequence[Finding] = ()
     unusual: Finding | None = None
     observations: Sequence[str] = ()
+    premises: Mapping[Premise, bool] = field(default_factory=dict)
 
 
 def query_host_evidence(ctx: Context, node: Node, peers: Sequence[Node]) -> Query[HostEvidence]:
@@ -119,7 +123,7 @@ def judge_host(host: Host, differences: Sequence[Finding]) -> HostEvidence:
     if unchecked:
         observations.append(f"not checked, because a fact is missing: {', '.join(unchecked)}")
     unusual = next((_add_repair(finding, host) for finding in differences if finding.code), None)
-    return HostEvidence(causes, violations, unusual, observations)
+    return HostEvidence(causes, violations, unusual, observations, get_host_premises(host.facts))
 
 
 def _add_repair(finding: Finding, host: Host) -> Finding:

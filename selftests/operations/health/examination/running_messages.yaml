@@ -118,3 +118,7 @@ ceph-device-missing: 'rbd: mapping succeeded but /dev/rbd5 is not accessible, is
 ceph-map-failed: 'rbd: map failed: (5) Input/output error'
 argocd-crd-missing: 'failed to get restmapping: no matches for kind "ApplicationSet" in version "argoproj.io/v1alpha1"'
 registry-error: 'Failed to pull image "r.example/a:1": failed to do request: remote error: tls: certificate required'
+ceph-messenger-mode: 'rbd: map failed with error, rbd: failed to get mon address (possible ms_mode mismatch)'
+host-namespace-denied: 'nsenter: cannot open /hostproc/1/ns/cgroup: Permission denied'
+ceph-key-not-loaded: 'libceph: secret too big 32'
+ceph-protocol-features: 'libceph: mon0 192.0.2.10:6789 feature set mismatch, my 1 < server 3, missing 2'

@@ -203,7 +203,7 @@ def test_an_error_long_before_an_exit_does_not_explain_it():
 @pytest.mark.parametrize("path", ["/proc", "fsmount:fscontext:proc"])
 def test_selinux_is_recognized_with_old_and_current_runc(path):
     error = logrus("error", f"write {path}/self/attr/keycreate: invalid argument")
-    assert reduce(containerd=[error])[0].cause is CAUSES["selinux"]
+    assert reduce(containerd=[error])[0].cause is CAUSES["security-profile"]
 
 
 WITHOUT_CAUSE = {

@@ -101,7 +101,7 @@ def test_a_wrapper_is_suspected_only_if_its_inner_error_is_recognized(message, s
 def test_an_error_of_helm_is_not_blamed_on_the_values(error, quoted, repair):
     (line,) = reduce_pod_log([f"Error: UPGRADE FAILED: {error}"], has_exited=True)
     assert quoted in line.quote
-    assert repair in interpret_line(line).fix[0]
+    assert repair in " ".join(interpret_line(line).fix)
 
 
 def test_the_refusal_of_ingress_nginx_names_its_setting():

@@ -170,7 +170,7 @@ class CauseFinder:
         for cause in prepare_advice(used, ctx, may_send=may_send, is_bring_up=is_bring_up):
             rows = self._explanations.get(cause.id, [])
             # The same fault on several nodes is one cause, unless their suspects differ.
-            parts = [cause.cause or cause.code, *(row.suspect for row in rows)]
+            parts = [cause.cause or cause.code, *(row.shared_suspect for row in rows)]
             if cause.fix and cause.diagnose:
                 # These commands are shown with those of the examination.
                 commands = tuple(adapt_advice(cluster, step) for step in cause.diagnose)

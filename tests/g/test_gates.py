@@ -29,6 +29,7 @@ from rke2_acceptance.components.argocd.application import (
 from rke2_acceptance.components.argocd.argocd import (
     APPLICATION_CONTROLLER,
     ARGOCD_SERVER,
+    check_installed_elsewhere,
 )
 from rke2_acceptance.components.argocd.cli import (
     check_argocd_versions,
@@ -82,7 +83,9 @@ if TYPE_CHECKING:
 
 @gate("G.1", claim="the seven pods of Argo CD are Running and Ready")
 @soft_checks()
-def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record: Record) -> None:
+def test_the_seven_pods_of_argo_cd_run(
+    kube: ApiClient, argocd: ArgoCd, cluster: Cluster, record: Record
+) -> None:
     """Runbook G: `kubectl -n argocd get pods` → all Running/Ready, 7/7.
 
     STOP: pods not all Running.
@@ -109,9 +112,12 @@ def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record
             long_running.append((name, pod))
             components |= {(name, kind) for kind in owners}
 
+    if not long_running:
+        with softly():
+            require_no_findings(check_installed_elsewhere(argocd))
+    # A workload without pods may not exist either, so it cannot be described.
+    hint = Diagnose(f"kubectl -n {namespace} get deployments,statefulsets")
     for name, kind in owner_kinds.items():
-        workload = "statefulset" if kind == "StatefulSet" else "deployment"
-        hint = Diagnose(f"kubectl -n {namespace} describe {workload} {name}")
         with softly(
             name, hint, may_be_effect=True, subjects=[Subject(Kind.WORKLOAD, f"{namespace}/{name}")]
         ):

@@ -326,6 +326,7 @@ def require_success(result: Result) -> CommandResult:
             f"{_get_program_name(output)} failed",
             detail,
             Diagnose("the report has the whole command and its output"),
+            code=FindingCode.PROGRAM_ERROR if output.stderr_text.strip() else "",
         )
     return output
 
@@ -370,7 +371,13 @@ def _get_program_name(output: CommandResult) -> str:
 
 
 def _inconclusive_error(
-    output: CommandResult, observed: str, detail: str, hint: str, *, is_refusal: bool = False
+    output: CommandResult,
+    observed: str,
+    detail: str,
+    hint: str,
+    *,
+    is_refusal: bool = False,
+    code: str = "",
 ) -> InconclusiveError:
     """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
     host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
@@ -380,6 +387,7 @@ def _inconclusive_error(
             where=host,
             details=[detail_line],
             hint=hint,
+            code=code,
             may_be_effect=not is_refusal,
             shows=FindingCode.LOGIN_REFUSED if is_refusal else "",
         )

@@ -11,12 +11,13 @@ class Cause(StrEnum):
     """A fault that can make several gates fail. Without a node, it stands for any node that has it.
 
     A name also covers the faults that lead to it. For example, a node's API is down if RKE2 is not
-    installed there.
+    installed there. The members are in the order of their cards.
     """
 
     UNREACHABLE = "unreachable"
     GATEWAY_DOWN = "gateway-down"
-    RKE2_ABSENT = "rke2-absent"
+    FOUNDER_LOST = "founder-lost"
+    """The first server has lost RKE2, and would found a second cluster if it were set up again."""
     RKE2_DOWN = "rke2-down"
     ETCD_DOWN = "etcd-down"
     ETCD_SPLIT = "etcd-split"
@@ -32,6 +33,8 @@ class Cause(StrEnum):
     SUPERVISOR_DOWN = "supervisor-down"
     KEEPALIVED_ABSENT = "keepalived-absent"
     KEEPALIVED_DOWN = "keepalived-down"
+    RKE2_ABSENT = "rke2-absent"
+    """A serial play stops at any of the faults above, and so never reaches the later nodes."""
     VIP_UNASSIGNED = "vip-unassigned"
     ENDPOINT_DOWN = "endpoint-down"
     CILIUM_ABSENT = "cilium-absent"

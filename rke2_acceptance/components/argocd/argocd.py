@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.cluster.queries.host import clocks
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.argocd import ApplicationObject
@@ -14,7 +14,14 @@ from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
 from rke2_acceptance.cluster.queries.requests import KubeGet
-from rke2_acceptance.cluster.queries.results import excerpt, get_read_interval, require_known
+from rke2_acceptance.cluster.queries.results import (
+    Unknown,
+    excerpt,
+    get_read_interval,
+    require_known,
+    value_or_unknown,
+)
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.application import (
     Application,
@@ -41,6 +48,15 @@ class ArgoCd(Observer):
         """Return all pods in Argo CD's namespace."""
         path = PodObject.path_in(get_argocd_namespace(self.cluster))
         result = yield objects.build_list_request(self.cluster, path)
+        return objects.parse_response(result, parse_selected_pods)
+
+    @query
+    def server_pods(self) -> Query[PodList]:
+        """Return the pods of Argo CD's server in all namespaces."""
+        selector = f"app.kubernetes.io/name={ARGOCD_SERVER}"
+        result = yield objects.build_list_request(
+            self.cluster, "/api/v1/pods", label_selector=selector
+        )
         return objects.parse_response(result, parse_selected_pods)
 
     @query
@@ -80,6 +96,29 @@ class ArgoCd(Observer):
         """Return the namespace that the sync creates, or None if it does not exist."""
         name = get_target_namespace(self.cluster)
         return objects.query_object(self.cluster, NamespaceObject, name)
+
+
+def check_installed_elsewhere(argocd: ArgoCd) -> Findings:
+    """Return a finding if Argo CD's server has pods, but only in other namespaces.
+
+    This only explains missing pods, so it returns nothing if the pods cannot be listed.
+    """
+    servers = value_or_unknown(argocd.server_pods)
+    expected = get_argocd_namespace(argocd.cluster)
+    namespaces = set() if isinstance(servers, Unknown) else {pod.namespace for pod in servers.pods}
+    if not namespaces or expected in namespaces:
+        return ()
+    repair = (
+        f"If the manifest was applied without `-n {expected}`, apply it again with that option, "
+        "and remove the misplaced workloads, but not the CRDs. If that namespace is intended, "
+        "set `names.argocd_namespace` in the inventory."
+    )
+    finding = Finding(
+        f"Argo CD is in the namespace {excerpt(', '.join(sorted(namespaces)))}",
+        expected=f"expected {expected}",
+        hint=Fix(repair, Effect.CHANGES_ETCD),
+    )
+    return (finding,)
 
 
 def get_component_label(pod: Pod) -> str:

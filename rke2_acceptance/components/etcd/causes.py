@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
 from rke2_acceptance.cluster.queries.results import Unknown
 
@@ -33,5 +34,6 @@ def list_query_failures(node: str, *values: object) -> Iterator[Finding]:
     """
     reasons = [value.reason for value in values if isinstance(value, Unknown)]
     for finding in split_into_findings(*reasons):
-        is_ambiguous = finding.where not in {"", node} and not (finding.cause or finding.code)
+        has_known_reason = finding.cause or finding.code not in {"", FindingCode.PROGRAM_ERROR}
+        is_ambiguous = finding.where not in {"", node} and not has_known_reason
         yield Finding(finding, suspects=(finding.where, node)) if is_ambiguous else finding

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, add_subjects
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
@@ -246,8 +247,15 @@ def select_pods(pod_list: PodList, component: Component) -> list[Pod]:
 def _build_no_pods_finding(component: Component) -> Finding:
     """Return the finding that a kube-system component has no pods."""
     observed = f"{component.name}: no pod in {SYSTEM_NAMESPACE} has the label {component.selector}"
+    # The workload may be missing too, or be in another namespace, so it cannot be described.
+    has_workload = any(subject.kind is Kind.WORKLOAD for subject in component.subjects)
+    hint = "kubectl get deployments,daemonsets -A" if has_workload else component.hint
     return Finding(
-        observed, hint=Diagnose(component.hint), may_be_effect=True, subjects=component.subjects
+        observed,
+        hint=Diagnose(hint),
+        code=FindingCode.ABSENT,
+        may_be_effect=True,
+        subjects=component.subjects,
     )
 
 
@@ -262,6 +270,7 @@ def _check_one_ready_pod(
             where=node,
             expected="expected one",
             hint=hint,
+            code=FindingCode.ABSENT,
             may_be_effect=True,
         )
     elif len(node_pods) > 1:

@@ -33,7 +33,10 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
+from rke2_acceptance.components.preconditions.finding_helpers import (
+    build_missing_setting_finding,
+    require_ansible_started,
+)
 from rke2_acceptance.components.preconditions.ssh_jump import (
     JumpHostError,
     parse_jump_host,
@@ -340,12 +343,13 @@ def _read_rendered_inventory(
     if listed.rc and _LOCKED_VAULT_ERROR in listed.stderr_text:
         hosts = parse_stdout(content, parse_ansible_hosts, quote=False)
         return RenderedInventory(path, facts, hosts, has_locked_vault=True)
+    require_ansible_started(listed)
     if listed.rc:
         message = f"ansible-inventory exited with status {listed.rc}"
         hint = f"ansible-inventory -i {quote_path(path)} --list"
         details = [
             "its error is not shown, because it may quote a secret",
-            "look for a syntax error in group_vars or host_vars",
+            "if Ansible itself works, look for a syntax error in group_vars or host_vars",
         ]
         raise InconclusiveError(
             Finding(message, where=WORKSTATION, hint=Diagnose(hint), details=details)

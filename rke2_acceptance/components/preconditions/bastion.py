@@ -55,7 +55,10 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.pins import format_pin_hint
 from rke2_acceptance.components.preconditions import checkouts
-from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
+from rke2_acceptance.components.preconditions.finding_helpers import (
+    build_missing_setting_finding,
+    require_ansible_started,
+)
 from rke2_acceptance.components.preconditions.leftover_files import (
     FileContents,
     check_no_leftover_secret_files,
@@ -154,6 +157,8 @@ def _read_version(result: Result, name: str) -> str | None:
     if any(map(_COMMAND_NOT_FOUND_LINE.fullmatch, stderr.splitlines())):
         return None
     output = require_executed(result)
+    if name == "ansible-core":
+        require_ansible_started(output)
     output = output if output.rc == _EXIT_TIMED_OUT else require_success(output)
     return parse_stdout(output, lambda text: parse_tool_version(text, name))
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.context import node_cause
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.query import or_unknown, run_queries
@@ -350,7 +351,9 @@ class _PathTest:
                 Finding(
                     part,
                     where=name,
-                    code=part.code or "preflight.path-unknown",
+                    code="preflight.path-unknown"
+                    if part.code in {"", FindingCode.PROGRAM_ERROR}
+                    else part.code,
                     level=Level.UNKNOWN,
                     symptom_of=(node_cause(name),),
                 )

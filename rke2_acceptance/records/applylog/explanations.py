@@ -50,6 +50,11 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     is_about_tenant: bool = False
     hosts: tuple[str, ...] = ()
 
+    @property
+    def shared_suspect(self) -> str:
+        """Return a key that is equal for the pods of one workload that have the same suspect."""
+        return self.suspect.replace(self.node, self.causes[0]) if self.causes else self.suspect
+
 
 def serialize_explanations(explanations: Iterable[Explanation]) -> Any:
     """Return the explanations as the log stores them, where steps are plain text."""

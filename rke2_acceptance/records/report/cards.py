@@ -15,7 +15,7 @@ from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.explanations import CAUSES
+from rke2_acceptance.records.applylog.explanations import CAUSES, get_explanations
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_drill_history
@@ -23,6 +23,11 @@ from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuse
 from rke2_acceptance.records.report import advice, drill_advice
 from rke2_acceptance.records.report.advice import add_target_options
 from rke2_acceptance.records.report.due_gates import describe_attestations
+from rke2_acceptance.records.report.evidence_order import (
+    Evidence,
+    classify_evidence,
+    order_by_evidence,
+)
 from rke2_acceptance.records.report.explanations import explain_gate_rows
 from rke2_acceptance.records.report.findings import (
     HINT_LABELS,
@@ -46,6 +51,9 @@ _MAX_STATE_LENGTH: Final = 90
 _LEADING_LABELS: Final = ("as of", "suspect", "fix", "logged", "examined")
 _CAUSE_LABELS: Final = ("suspect", "observed", "fix", "logged", "examined", "explains", "effects")
 _MAX_NAMED_GATES: Final = 2
+_FAILED_JOINS: Final = frozenset(
+    {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED, Cause.RENAMED}
+)
 _SEAL_DIR: Final = "/var/lib/rancher/rke2-acceptance/seal"
 """The directory of `components.restore_drill.seal`, which this layer may not import."""
 
@@ -120,6 +128,7 @@ class Card:
     is_health: bool = False
     is_unabridged: bool = False
     rank: CardRank = CardRank.OTHER
+    evidence: Evidence = Evidence.STATE
 
     @property
     def label(self) -> str:
@@ -199,14 +208,22 @@ def build_problem_cards(
         for label in card.rows:
             card.rows[label] = [add_target_options(row, target) for row in card.rows[label]]
         card.rows, card.follow_up = _drop_empty_rows(card.rows), _drop_empty_rows(card.follow_up)
-    return sorted(
-        cards,
-        key=lambda card: (
+    return sort_cards(cards)
+
+
+def sort_cards(cards: Iterable[Card]) -> list[Card]:
+    """Return the cards of gates worst first, and equally bad ones by their evidence."""
+
+    def get_severity(card: Card) -> tuple[int, bool, int, bool]:
+        return (
             list(CardStatus).index(card.status),
             not card.is_urgent,
             card.rank,
             not gates.is_about_cluster(card.records[0].gate),
-        ),
+        )
+
+    return order_by_evidence(
+        sorted(cards, key=get_severity), severity=get_severity, evidence=lambda card: card.evidence
     )
 
 
@@ -265,18 +282,34 @@ def _build_failure_cards(
     cards = []
     has_split = _shows_cause(failing, Cause.ETCD_SPLIT)
     problems = group_gate_failures(failing)
+    failed_nodes = [
+        problem.main.where for problem in problems if problem.main.code in _FAILED_JOINS
+    ]
     for problem in problems:
         first = problem.records[0]
         last_passed_at = pass_times.get((first.gate, first.node, first.roll_id), "")
         formatter = formatters[first.is_api_only]
         card = _build_failure_card(problem, log, formatter, last_passed_at)
         card.rank = _rank_problem(problem)
+        card.evidence = classify_evidence(
+            problem.main,
+            get_explanations(problem.statements),
+            is_unknown=problem.statements[0].verdict is Verdict.UNKNOWN,
+        )
+        if failed_nodes and problem.main.code == Cause.RKE2_ABSENT and card.rows.get("fix"):
+            names = join_abbreviated(unique_nonempty(failed_nodes))
+            card.rows["fix"].insert(0, f"Repair {names} first: the setup may have stopped there.")
         card.rows["warnings"] = list_gate_warnings(problem.statements, warnings_from)
         # No server may be started or changed until someone has chosen the cluster to keep.
         if has_split and card.rows.get("fix") and not card.is_urgent:
             del card.rows["fix"]
             card.rows["next"] = ["change nothing while there is more than one etcd cluster"]
         cards.append(card)
+    if any(card.status is CardStatus.STOP and card.evidence is Evidence.ABSENCE for card in cards):
+        # A measured fault must not follow such a card just because its gates were inconclusive.
+        for card, problem in zip(cards, problems, strict=True):
+            if problem.is_measured and card.status is CardStatus.UNKNOWN:
+                card.status = CardStatus.STOP
     if any(card.status is CardStatus.STOP and card.rank is CardRank.OTHER for card in cards):
         # An unreachable host goes before such a card, and must not make the run's status milder.
         for card in cards:

@@ -200,11 +200,21 @@ def _is_quoted_in(quote: str, text: str) -> bool:
     return ending in _WHITE_SPACE.sub("", text)
 
 
+def _merge_replicas(explanations: Iterable[Explanation]) -> list[Explanation]:
+    """Keep one explanation for the pods of a workload that have the same suspect and errors."""
+    merged: dict[object, Explanation] = {}
+    for index, row in enumerate(explanations):
+        errors = (line.replace(row.node, "") for line in row.logged)
+        key = (*row.causes[:1], row.shared_suspect, *errors, *row.fix)
+        merged.setdefault(key if row.causes and row.suspect else index, row)
+    return list(merged.values())
+
+
 def add_explanations(
     rows: dict[str, list[str]], explanations: Iterable[Explanation], subject: str | None
 ) -> dict[str, list[str]]:
     """Return the rows with the explanations. These name their nodes, unless that is `subject`."""
-    by_node = {explanation.node: explanation for explanation in explanations}
+    by_node = {explanation.node: explanation for explanation in _merge_replicas(explanations)}
     objects = [name for name, row in by_node.items() if row.chain]
     for name in objects[_MAX_OBJECTS:]:
         del by_node[name]

@@ -11,6 +11,7 @@ from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.explanations import CAUSES, EXPLANATIONS, get_explanations
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.record import dict_or_empty
+from rke2_acceptance.records.report.evidence_order import has_own_error
 from rke2_acceptance.records.report.findings import (
     as_list,
     format_finding_headline,
@@ -20,6 +21,7 @@ from rke2_acceptance.records.report.findings import (
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rke2_acceptance.cluster.queries.findings import Finding
     from rke2_acceptance.records.applylog.record import GateRecord
 
 
@@ -39,6 +41,11 @@ class GateProblem:
     symptoms: list[GateRecord] = field(default_factory=list)
     records: list[GateRecord] = field(default_factory=list)
     is_measured: bool = False
+
+    @property
+    def main(self) -> Finding:
+        """Return the finding that heads the problem's card."""
+        return get_record_findings(self.statements[0])[0]
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,8 +130,7 @@ def _list_measured_causes(records: Sequence[GateRecord]) -> dict[str, _Part]:
         for record in records
         for entry in as_list(record.facts.get(CAUSES))
     ]
-    ranks = {str(cause): rank for rank, cause in enumerate(Cause)}
-    for record, entry in sorted(entries, key=lambda pair: ranks.get(str(pair[1].get("code")), 0)):
+    for record, entry in entries:
         cause_id = _get_entry_id(entry)
         rows = [row for row in _list_explanations(record) if cause_id in _list_explained(row)]
         statement = replace(
@@ -138,19 +144,30 @@ def _list_measured_causes(records: Sequence[GateRecord]) -> dict[str, _Part]:
         cause = _get_suspects(statement) or str(entry.get("cause", ""))
         part = _Part(record, statement, cause, links, is_measured=True)
         parts.setdefault(_qualify(record, cause_id), part)
-    return parts
+    return dict(sorted(parts.items(), key=lambda item: _rank_cause(item[1].record)))
+
+
+def _rank_cause(statement: GateRecord) -> tuple[int, bool]:
+    """Return the sort key of a measured cause. A node that fails precedes one that is just off."""
+    ranks = {str(cause): rank for rank, cause in enumerate(Cause)}
+    code = str(list_finding_entries(statement)[0].get("code"))
+    return ranks.get(code, 0), not has_own_error(get_explanations([statement]))
 
 
 def _get_suspects(record: GateRecord) -> str:
-    """Return a key that is equal if the records' objects have the same known cause and repair.
+    """Return a key that is equal if the records' objects have the same suspected cause.
 
-    It is empty unless each of the record's findings has such a cause.
+    Different workloads share a key only if one repair serves them all. The key is empty unless
+    each of the record's findings has a suspect.
     """
-    rows = [row for row in get_explanations([record]) if row.chain and row.suspect and row.fix]
+    rows = [row for row in get_explanations([record]) if row.chain and row.suspect]
     explained = {key for row in rows for key in row.findings}
-    if not explained.issuperset(map(_get_entry_id, list_finding_entries(record))):
-        return ""
-    return "\n".join(sorted({"\n".join((row.suspect, *row.fix)) for row in rows}))
+    for entry in list_finding_entries(record):
+        # The examination of a gate ignores codes that are not those of health checks.
+        if explained.isdisjoint({_get_entry_id(entry), _get_entry_id({**entry, "code": ""})}):
+            return ""
+    keys = {(row.shared_suspect, *(row.fix or row.causes[:1] or [row.node])) for row in rows}
+    return "\n".join(sorted(map("\n".join, keys)))
 
 
 def _list_explanations(record: GateRecord) -> list[Any]:

@@ -10,6 +10,11 @@ from operator import is_not
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.records.report.evidence_order import (
+    Evidence,
+    classify_evidence,
+    order_by_evidence,
+)
 from rke2_acceptance.records.report.explanations import link_to_causes
 
 if TYPE_CHECKING:
@@ -50,7 +55,7 @@ def group_by_cause(
     """Return the problems, most urgent first.
 
     Among equally urgent ones, an object whose error may be only an effect comes later, and a
-    tenant's object comes last.
+    tenant's object comes last. A mere absence follows the errors of its level.
     """
     ordered = link_to_causes(sorted(findings, key=lambda finding: finding.rank), explanations)
     by_name: dict[str, Finding] = {}
@@ -68,9 +73,23 @@ def group_by_cause(
         if row.chain
         for key in row.findings
     }
-    return sorted(
+    by_urgency = sorted(
         problems.values(),
         key=lambda problem: (problem.rank, order.get(problem.main.id, (False, False))),
+    )
+
+    def get_evidence(problem: Problem) -> Evidence:
+        main = problem.main
+        ids = {finding.id for finding in problem.findings}
+        rows = [row for row in explanations if not ids.isdisjoint(row.findings)]
+        evidence = classify_evidence(main, rows, is_unknown=main.level is Level.UNKNOWN)
+        # A missing node that also keeps checks from running may be an unreachable host.
+        members = (*problem.findings[1:], *problem.symptoms)
+        is_obstacle = any(finding.level is Level.UNKNOWN for finding in members)
+        return Evidence.STATE if is_obstacle and evidence is Evidence.ABSENCE else evidence
+
+    return order_by_evidence(
+        by_urgency, severity=lambda problem: problem.main.level, evidence=get_evidence
     )
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.inventory.access import API_ONLY
+from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import format_count, get_terminal_width, shorten
@@ -140,7 +141,7 @@ def _collapse_rows(records: Sequence[GateRecord], total: str) -> list[str]:
         verdict: [record for record in records if record.verdict is verdict]
         for verdict in VERDICT_ORDER
     }
-    warning_count = sum(len(as_list(record.facts.get("remarks"))) for record in records)
+    warning_count = sum(len(as_list(record.facts.get(WARNINGS))) for record in records)
     suffix = f", with {format_count(warning_count, 'warning')}" if warning_count else ""
     names = "; ".join(
         f"{verdict}  {format_gate_names(group, include_nodes=False)}"
@@ -274,7 +275,7 @@ class Screen:
             )
             # The summary of a PASS includes its warnings, but that of an attestation does not.
             if record.verdict is Verdict.ATTESTED:
-                for warning in as_list(record.facts.get("remarks")):
+                for warning in as_list(record.facts.get(WARNINGS)):
                     self._write(layout.wrap_text("    warning  ", to_single_line(str(warning))))
         elif (
             not self._verbose
@@ -313,10 +314,10 @@ class Screen:
             )
             prefix = f"{nodes}: " if worst_count < len(records) else ""
             lines = [shorten(margin + prefix + reason, get_terminal_width())]
-        warnings = as_list(worst.facts.get("remarks"))
+        warnings = as_list(worst.facts.get(WARNINGS))
         if (gate := self._runnable_gates.get(worst.key)) and gate.drill:
             # The last host's warnings come first, because they describe what the drill has left.
-            remarks = (as_list(record.facts.get("remarks")) for record in reversed(records))
+            remarks = (as_list(record.facts.get(WARNINGS)) for record in reversed(records))
             warnings = list(dict.fromkeys(str(text) for texts in remarks for text in texts))
         for warning in warnings if self._is_unabridged else layout.limit_rows(warnings, 3):
             lines += layout.wrap_text("    warning  ", to_single_line(str(warning)))

@@ -185,6 +185,8 @@ def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[str, ...], set[Prec
     if not end.has_failed:
         # A pod that is Ready may log errors that have nothing to do with the failure.
         return _find_suspect(effects) if effects else ("", (), set())
+    if end.fallback_suspect:
+        return end.fallback_suspect, (), end.measured
     if any(step.label and step.causes != end.causes for step in effects):
         return f"it follows from the failure of {end.label}", end.fix, end.measured
     return "", (), end.measured

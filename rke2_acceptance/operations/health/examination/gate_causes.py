@@ -257,7 +257,7 @@ def _add_rke2_cause(
             finding = build_lost_founder_finding(name)
         else:
             finding = _build_absent_finding(cluster, host.node, was_applied=node_object is not None)
-        causes.add(finding, *names, Cause.RKE2_ABSENT)
+        causes.add(finding, *names, Cause.RKE2_ABSENT, Cause.RKE2_ABSENT.on(name))
     elif state := _describe_unit(host.rke2):
         hint = format_unit_hint(name, host.rke2.name)
         causes.add(

@@ -67,7 +67,7 @@ def build_lost_founder_finding(name: str) -> Finding:
     return Finding(
         "RKE2 is not installed on the first server, although other nodes have it",
         where=name,
-        code=Cause.RKE2_ABSENT,
+        code=Cause.FOUNDER_LOST,
         details=["if it is set up again without `server`, it founds a second cluster"],
         hint=Diagnose("change nothing; find out whether this host was rebuilt or rolled back"),
     )

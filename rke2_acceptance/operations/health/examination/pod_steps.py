@@ -70,6 +70,8 @@ _SETUP_REASONS: Final = frozenset(
 )
 _IRRELEVANT_REASONS: Final = frozenset({"FailedScheduling", "NodeNotReady", "DNSConfigForming"})
 _STOPPED_EXIT_CODES: Final = frozenset({0, 137, 143})
+_KILLED_BY_PROBE: Final = re.compile(r"(?:init )?container (\S+) failed (liveness|startup) probe")
+_FAILED_PROBE: Final = re.compile(r"(liveness|startup) probe failed")
 _MIN_CUT_MESSAGE_BYTES: Final = 1024
 _SIDECAR: Final = re.compile(r"csi-(attach|provision|resiz|snapshott)er|.*registrar|liveness.*")
 _CNI_CONTROLLER: Final = re.compile(r".*/(cilium-operator|calico-typha)")
@@ -134,7 +136,7 @@ def _suspect_missing_proxy(reader: ObjectReader, pod: PodSummary, step: Step) ->
     if pod.node in list_nodes_without_proxy(reader.ctx):
         step.suspect = "kube-proxy is disabled, so the CNI cannot reach the API through its Service"
         give_address = (
-            "Turn on the CNI's replacement for kube-proxy in its HelmChartConfig, with the API at "
+            "Turn on the CNI's replacement for kube-proxy in its chart values, with the API at "
             "localhost:6443 (for Cilium, `kubeProxyReplacement`, `k8sServiceHost` and "
             "`k8sServicePort`), or else remove `disable-kube-proxy`."
         )
@@ -198,7 +200,7 @@ def _examine_container(
     """Add what the container's last exit, its log and its termination message show."""
     end = _find_exit(reader, container)
     if end and end.reason == "OOMKilled":
-        step.suspect = f"container {container.name} of {step.label} was OOM-killed"
+        step.suspect = f"container {container.name} of {pod.workload} was OOM-killed"
         step.fix = ("Raise the container's memory limit, or find out why it needs more.",)
         if pod.owner == "Node":
             step.repair_note = "RKE2's `control-plane-resource-limits` sets a static pod's limit."
@@ -245,6 +247,10 @@ def _examine_events(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
     """Add the most specific of the pod's warnings, and of the reasons why its containers wait."""
     command = pod.kubectl("describe", "pod")
     events = step.read_events(reader, "Pod", pod, pod.uid)
+    if probe := _find_fatal_probe(reader, pod, events):
+        step.fallback_suspect = (
+            f"the kubelet restarts a container of {pod.workload} because its {probe} probe fails"
+        )
     current = [event for event in _drop_solved_volume_errors(events) if _is_current(event, pod)]
     states = [container.state.waiting for container in pod.containers if container.state.waiting]
     if reader.find_log_refusal(pod):
@@ -260,6 +266,22 @@ def _examine_events(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
             return
     step.add_messages("event", list_warnings(current), command)
     step.add_messages("status", [*reasons, pod.reason], command)
+
+
+def _find_fatal_probe(reader: ObjectReader, pod: PodSummary, events: list[Event]) -> str:
+    """Return the kind of probe for which the kubelet has killed a container, or an empty string."""
+    exits = {container.name: _find_exit(reader, container) for container in pod.containers}
+    # A probe also fails while a container crashes by itself, which its exit code then shows.
+    was_stopped = any(
+        end and end.finished_at and end.exit_code in _STOPPED_EXIT_CODES for end in exits.values()
+    )
+    for event in events:
+        message = event.message.lower()
+        if (killing := _KILLED_BY_PROBE.match(message)) and exits.get(killing[1]):
+            return killing[2]
+        if was_stopped and (failure := _FAILED_PROBE.match(message)):
+            return failure[1]
+    return ""
 
 
 def _drop_solved_volume_errors(events: list[Event]) -> Iterator[Event]:

@@ -57,6 +57,7 @@ class Step:
         notes: What else was observed, and what could not be read.
         suspect: A cause that follows from its state, which outranks its quotes.
         fix: The repair for that cause.
+        fallback_suspect: The cause to name if neither its quotes nor its leads show one.
         repair_note: What to know before any repair of it.
         measured: The preconditions of a disruptive repair that were measured to hold.
         is_in_use: Whether it installs a chart that the cluster already runs.
@@ -71,6 +72,7 @@ class Step:
     notes: list[str] = field(default_factory=list)
     suspect: str = ""
     fix: tuple[str, ...] = ()
+    fallback_suspect: str = ""
     repair_note: str = ""
     measured: set[Precondition] = field(default_factory=set)
     is_in_use: bool = False

@@ -16,6 +16,7 @@ from rke2_acceptance.records.report.health.cards import build_health_cards
 from selftests.cli.test_finding_catalog import Runs
 from selftests.operations.health.examination.test_objects import (
     crashing,
+    event,
     log,
     pod,
     run_health,  # noqa: F401
@@ -160,3 +161,22 @@ def test_a_crashing_static_pod_has_its_host_examined(run_health, change, expecte
     crashes = fault("pods-crash-loop", label="component=kube-scheduler", node="server-2")
     (card,), _ = run_health(crashes, change, checks=["H17"])
     assert expected in card
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "message", "is_blamed"),
+    [
+        (0, "Liveness probe failed: HTTP probe failed with statuscode: 500", True),
+        (2, "Container main failed startup probe, will be restarted", True),
+        (1, "Liveness probe failed: HTTP probe failed with statuscode: 500", False),
+        (0, "Readiness probe failed: HTTP probe failed with statuscode: 500", False),
+    ],
+)
+def test_only_a_probe_that_kills_is_blamed(run_health, exit_code, message, is_blamed):  # noqa: F811
+    (card,), _ = run_health(
+        pod("app", crashing(exitCode=exit_code)),
+        log("app=app", 'level=info msg="listening"'),
+        event("Pod", "app", "Unhealthy", message),
+        checks=["H17"],
+    )
+    assert ("suspect: the kubelet restarts" in card) is is_blamed

@@ -17,6 +17,7 @@ from machines.expectation import (
     Expectation,
     select_gates,
 )
+from rke2_acceptance.procedures.gates import Phase, list_phase_gates
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -31,24 +32,20 @@ PHASE_0_ATTEST_OPTIONS: Final = (
 )
 """The options that attest the manual gates of phase 0, with statements that are true of the lab."""
 
-PHASE_0_MEASURED_GATES: Final = ("0.1", "0.2", "0.4", "0.5", "0.7", "0.9")
 READ_ONLY_SELECTION: Final = ("-m", "(gate_b or gate_c) and not drill")
 _PHASE_C_SELECTION: Final = ("-m", "gate_c and not drill")
 _PHASE_B_SELECTION: Final = ("-m", "gate_b")
 
 PHASE_C_DRILLS: Final = ("C.5", "C.6")
-PHASE_D_GATES: Final = ("D.1", "D.2", "D.3", "D.4", "D.5", "D.6")
-D2_READ_ONLY_GATES: Final = (
-    *("D2.nodes", "D2.labels", "D2.coredns", "D2.autoscaler", "D2.metrics", "D2.operator"),
-    *("D2.relay", "D2.agents", "D2.kube-proxy", "D2.ciliumnodes"),
-)
-D2_POD_GATES: Final = ("D2.dns", "D2.dns-utils", "D2.sched")
-UNSUPPORTED_E_GATES: Final = ("E.0", "E.1", "E.2", "E.3", "E.4", "E.5", "E.6", "E.7")
+PHASE_D_GATES: Final = tuple(gate.id for gate in list_phase_gates(Phase.D))
+UNSUPPORTED_E_GATES: Final = tuple(gate.id for gate in list_phase_gates(Phase.E))
 UNSUPPORTED_D2_GATES: Final = ("D2.netpol", "D2.status", "D2.connectivity", "D2.hubble", "D2.flows")
 """The gates that need a real Cilium with its tools and network. The embedded lab covers them."""
 
-
-WORKERS_JOINED_SELECTION: Final = select_gates(*PHASE_D_GATES, *D2_READ_ONLY_GATES, *D2_POD_GATES)
+SUPPORTED_D2_GATES: Final = tuple(
+    gate.id for gate in list_phase_gates(Phase.D2) if gate.id not in UNSUPPORTED_D2_GATES
+)
+WORKERS_JOINED_SELECTION: Final = select_gates(*PHASE_D_GATES, *SUPPORTED_D2_GATES)
 
 GATES_BEFORE_ROUTING: Final = ("F1.a", "F1.b", "F1.nat", "F1.f")
 GATES_AFTER_ROUTING: Final = (
@@ -106,7 +103,7 @@ def _expect_phases_c_and_b(
 
 
 _PHASE_0_VERDICTS: Final[dict[str, frozenset[str]]] = {
-    **dict.fromkeys(PHASE_0_MEASURED_GATES, PASS),
+    **{gate.id: PASS for gate in list_phase_gates(Phase.ZERO)},
     **dict.fromkeys(("0.3", "0.6"), ATTESTED),
 }
 EXPECTED_BEFORE_PHASE_B: Final = Expectation(

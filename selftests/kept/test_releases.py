@@ -94,6 +94,9 @@ def test_every_gate_except_drills(release, tmp_path):
     reports = checkout / "reports"
     # F6 needs its restore, and the other gates of W need its drills.
     gates = [gate for gate in GATES if not gate.drill and gate.phase not in {Phase.F6, Phase.W}]
+    # A release has no test for a gate that was added later.
+    source = "".join(path.read_text() for path in (checkout / "tests").rglob("test_*.py"))
+    gates = [gate for gate in gates if f'"{gate.id}"' in source]
     early = [gate.id for gate in gates if gate.phase.position < Phase.F6.position]
     late = [gate.id for gate in gates if Phase.F6.position < gate.phase.position < Phase.F.position]
     last = [gate.id for gate in gates if gate.phase.position >= Phase.F.position]

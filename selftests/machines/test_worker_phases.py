@@ -233,14 +233,9 @@ def test_the_images_are_the_real_cluster_s(tmp_path):
     assert lab_cluster.operations.items() <= real.operations.items()
 
 
-def test_each_gate_of_e_d_and_d2_is_run_or_listed_as_unsupported():
-    assert [gate.id for gate in list_phase_gates(Phase.E)] == list(expectations.UNSUPPORTED_E_GATES)
-    assert [gate.id for gate in list_phase_gates(Phase.D)] == list(expectations.PHASE_D_GATES)
-    supported = {*expectations.D2_READ_ONLY_GATES, *expectations.D2_POD_GATES}
-    assert supported | {*expectations.UNSUPPORTED_D2_GATES} == {
-        gate.id for gate in list_phase_gates(Phase.D2)
-    }
-    assert not supported & {*expectations.UNSUPPORTED_D2_GATES}
+def test_each_gate_of_d2_is_run_or_listed_as_unsupported():
+    listed = [*expectations.SUPPORTED_D2_GATES, *expectations.UNSUPPORTED_D2_GATES]
+    assert sorted(listed) == sorted(gate.id for gate in list_phase_gates(Phase.D2))
 
 
 def test_an_unsupported_gate_is_never_recorded_as_passed(tmp_path):

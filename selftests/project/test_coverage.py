@@ -45,10 +45,10 @@ def test_scenarios_expect_something_of_gates_and_checks_only():
     assert {gate for gate in coverage.verdicts() if not gate.startswith(steps)} <= known
 
 
-def test_the_stop_clauses_list_exactly_the_existing_gates():
+def test_the_stop_clauses_name_existing_gates_and_every_gate_states_its_own():
     listed = {gate for _, _, gates in CLAUSES for gate in gates}
     assert listed - IDS == set(), "stop_clauses.py names gates that do not exist"
-    assert IDS - listed == set(), "stop_clauses.py has no STOP for these gates"
+    assert [gate.id for gate in GATES if not gate.stop] == []
 
 
 def test_each_stop_clause_is_unique_and_has_a_gate():

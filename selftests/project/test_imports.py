@@ -58,7 +58,7 @@ BELOW = {
     "cli": ["session", "lab"],
     "compat": [],
     "compat.adapters": ["session"],
-    "machines": ["cluster.inventory"],
+    "machines": ["procedures.gates"],
     "fixtures": ["session", "compat.adapters"],
     "tests": ["operations.restore", "operations.preflight"],
 }

@@ -13,6 +13,7 @@ from rke2_acceptance.records.report import advice
 from rke2_acceptance.session.order.admission import suggest_unblocking_options
 from rke2_acceptance.session.order.prerequisites import describe_unsatisfied
 from rke2_acceptance.session.run import Run
+from selftests.gate_ids import PHASE_C_WITHOUT_DRILLS, REQUIRED_BEFORE_B
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
@@ -20,8 +21,10 @@ from selftests.session.suite import log_lines, suite, verdicts
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 GRAPH = build_graph(CLUSTER)
 RESTORE_GATES = ["F6-3", "F6-3.journal", "F6-1R", "F6-2R"]
-REQUIRED = ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
-NOT_REQUIRED = ["0.1", "0.3", "0.8"]
+REQUIRED = REQUIRED_BEFORE_B
+NOT_REQUIRED = [
+    gate.id for gate in gates.list_phase_gates(gates.Phase.ZERO) if gate.id not in REQUIRED
+]
 B = [gate.id for gate in gates.list_phase_gates(gates.Phase.B)]
 IDENTITY = "ab" * 32
 OTHER = "cd" * 32
@@ -136,7 +139,7 @@ def test_the_earliest_missing_step_is_suggested_for_any_gate(ledger):
     assert suggested_options(ledger, "F6-1") == "-m gate_c and not drill"
     record_verdicts(ledger, "C.1", "C.2", "C.3")
     assert suggested_options(ledger, "C.5") == "--gate=C.4"
-    record_verdicts(ledger, "C.4", "C.7", "C.8")
+    record_verdicts(ledger, *PHASE_C_WITHOUT_DRILLS)
     assert suggested_options(ledger, "F6-1") == "--gate=C.5,C.6 --authorize=NAME"
     record_verdicts(ledger, "C.5", verdict=Verdict.FAIL)
     assert suggested_options(ledger, "F6-1") == "", (
@@ -229,7 +232,7 @@ def test_with_prerequisites_adds_only_the_missing_gates(tmp_path):
     assert plan.status == 0, plan.text
     planned = [line[:3] for line in plan.text.splitlines() if line[:2] in {"0.", "B."}]
     assert planned == ["0.4", "0.5", "0.6", "0.7", "B.4"]
-    assert "  (BLOCKED without 0.2, 0.4, 0.5, 0.6, 0.7, 0.9)" in plan.text.splitlines()
+    assert f"  (BLOCKED without {', '.join(REQUIRED)})" in plan.text.splitlines()
     result = suite("--lab", f"--reports={tmp_path}", "--gate=C.1", "--with-prerequisites")
     assert result.status == 0, result.text
     assert list(verdicts(tmp_path)) == ["0.4", "0.5", "0.6", "0.7", *B, "C.1"]

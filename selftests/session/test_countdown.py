@@ -8,12 +8,13 @@ import yaml
 
 from rke2_acceptance.lab.child_process import LabProcess
 from rke2_acceptance.procedures.gates import Phase
+from selftests.gate_ids import PHASE_B
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite, verdicts
 from selftests.session.terminal import TerminalRun
 
-READ_ONLY_GATES = "B.1,B.2,B.3,B.4,B.5,B.6,B.7,B.8,C.1,C.2,C.3,C.4"
+READ_ONLY_GATES = ",".join([*PHASE_B, "C.1", "C.2", "C.3", "C.4"])
 CTRL_C = b"\x03"
 
 

@@ -10,6 +10,7 @@ from rke2_acceptance.procedures.gates import Phase, get_gate
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
+from selftests.gate_ids import PHASE_C, PHASE_C_WITHOUT_DRILLS
 from selftests.passed import RUN, identity, pass_all_before, write
 from selftests.records.applylog.log_builder import OTHER_IDENTITY, LogBuilder, build_record
 from selftests.records.applylog.test_gate_status import get_status
@@ -42,7 +43,7 @@ def test_a_drill_that_is_done_is_a_dated_skip_without_a_new_verdict(reports):
     junit = reports / "junit.xml"
     result = lab(reports, "-m", "gate_c and not destructive", f"--junitxml={junit}")
     assert result.status == 0, result.text
-    assert "PHASE C: 6 of 8 gates PASS" in result.text
+    assert f"PHASE C: {len(PHASE_C_WITHOUT_DRILLS)} of {len(PHASE_C)} gates PASS" in result.text
     assert ", 2 NOT DUE." in result.text
     assert drills_not_due(reports) == ["C.5", "C.6"]
     assert verdicts(reports).keys().isdisjoint({"C.5", "C.6"})

@@ -18,7 +18,13 @@ from selftests.project.tree import ROOT
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
 GRAPH = build_graph(CLUSTER)
-B = ["B.1", "B.2", "B.3", "B.4", "B.5", "B.6", "B.7", "B.8"]
+B = [gate.id for gate in gates.list_phase_gates(gates.Phase.B) if gate.blocks_next_phase]
+
+
+def test_a_new_gate_is_not_acceptable_and_keeps_its_history():
+    gate = gates.Gate("B.new", gates.Phase.B, "a claim", "a section", "a STOP clause")
+    assert not gate.is_satisfied_by(Verdict.ACCEPTED)
+    assert gate.keeps_history
 
 
 def test_the_first_phase_needs_nothing():

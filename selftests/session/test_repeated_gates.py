@@ -7,6 +7,7 @@ from rke2_acceptance.procedures.gates import Phase, get_gate, list_phase_gates, 
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
 from selftests.advice.commands import status
+from selftests.gate_ids import PHASE_C
 from selftests.passed import NODES, RUN, pass_all_before, write
 from selftests.session.suite import log_lines, verdicts
 from selftests.session.test_what_counts import run
@@ -46,7 +47,7 @@ def test_phase_c_repeats_the_gates_once_and_is_still_reported_as_phase_c(reports
     assert run(reports, "-m", "gate_b").status == 0
     result = run(reports, "-m", "gate_c and not drill")
     assert result.status == 0, result.text
-    assert gates_run(reports)[-3:] == ["C.8", "B.7", "B.8"]
+    assert gates_run(reports)[-3:] == [PHASE_C[-1], "B.7", "B.8"]
     assert "PHASE C: 6 of 6 read-only gates PASS" in result.text
     assert "Checked again: B.7, B.8." in result.text
     assert run(reports, "-m", "gate_c and not drill").status == 0

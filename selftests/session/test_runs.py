@@ -5,6 +5,8 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
+from rke2_acceptance.session.order.prerequisites import summarize_unsatisfied
+from selftests.gate_ids import PHASE_B, REQUIRED_BEFORE_B
 from selftests.session.suite import log_lines, suite, verdicts
 
 pytestmark = pytest.mark.thorough
@@ -43,7 +45,8 @@ def test_phase_by_phase_as_on_a_real_cluster(tmp_path):
     blocked = lab(tmp_path, "-m", "gate_b or gate_c")
     assert blocked.status == 1
     assert set(verdicts(tmp_path).values()) == {"BLOCKED"}
-    assert "waits for 0.2, 0.4, 0.5, 0.6, 0.7, 0.9 (not run yet)" in blocked.text
+    missing = summarize_unsatisfied([f"{gate_id} (not run yet)" for gate_id in REQUIRED_BEFORE_B])
+    assert f"waits for {missing}" in blocked.text
     assert blocked.text.count(f"next    pytest -m gate_0 --lab --reports={tmp_path}") == 1
 
     phase_0 = lab(tmp_path, "-m", "gate_0")
@@ -91,7 +94,7 @@ def test_a_later_failure_supersedes_an_earlier_pass(tmp_path, reports):
 def test_exitfirst_stops_the_run_with_exit_1(reports, run_with_hook):
     result = run_with_hook("B.2", "raise OSError('cut')", "-x")
     assert (result.status, verdicts(reports)) == (1, {"B.1": "PASS", "B.2": "UNKNOWN"})
-    assert "6 gates not reached" in result.text
+    assert f"{len(PHASE_B) - 2} gates not reached" in result.text
 
 
 def test_an_internal_error_exits_1_because_3_is_reserved_for_the_log(reports, with_plugin):

@@ -14,6 +14,7 @@ from rke2_acceptance.records.report.findings import summarize_findings
 from rke2_acceptance.records.report.layout import wrap_text
 from rke2_acceptance.records.report.run_summary import format_api_outage
 from rke2_acceptance.session.output.screen import RowBuffer
+from selftests.gate_ids import PHASE_C, PHASE_C_WITHOUT_DRILLS
 from selftests.passed import pass_all_before
 from selftests.session.suite import suite
 from selftests.session.terminal import TerminalRun
@@ -39,10 +40,11 @@ def test_a_title_has_sixty_characters_at_most():
 @pytest.mark.thorough
 def test_a_passed_phase_lists_the_drills_that_are_due(tmp_path):
     lines = run(tmp_path, None, "-m", "gate_c").screen.splitlines()
-    assert lines[0] == "lab (rehearsal) | phase C, 8 gates | operator ops"
+    assert lines[0] == f"lab (rehearsal) | phase C, {len(PHASE_C)} gates | operator ops"
     assert lines[4] == "  PASS  C.3  keepalived runs on 3 of 3, VIP on rke-cp01 only"
     assert re.fullmatch(
-        r"UNAUTHORIZED  C.5, C.6  2 drills are still due before F6. 6 of 8 gates PASS in \d+ s.",
+        r"UNAUTHORIZED  C.5, C.6  2 drills are still due before F6. "
+        rf"{len(PHASE_C_WITHOUT_DRILLS)} of {len(PHASE_C)} gates PASS in \d+ s.",
         lines[-4],
     )
     assert lines[-3].endswith("(C.5); stops one server (C.6)")

@@ -129,7 +129,8 @@ class Gate:
             from before that time or belongs to the restore drill's phase.
         survives_restore: The gate cannot be measured again once workers have joined, so from then
             on a restore leaves its record valid.
-        uses_api: An outage of the Kubernetes API can explain why the gate is inconclusive.
+        uses_api: An outage of the Kubernetes API can explain why the gate is inconclusive. This is
+            ignored for drills and for the phase that precedes the cluster.
         causes_if_inconclusive: Like `symptom_of`, but only for an inconclusive result.
         on_existing_cluster: The fields that differ on a cluster that was not brought up with the
             runbook, whose titles and STOP clauses describe its own site.

@@ -57,6 +57,7 @@ def test_every_gate_but_the_preconditions_has_a_rollback():
 
     covered = {gate_id for gate_ids in groups.values() for gate_id in gate_ids}
     preconditions = {"E.0", "E.1", "F0.plan", "F1.b", "F2.enc-i", "F2.pre", "G.3", "G.10"}
+    preconditions |= {gate.id for gate in gates.GATES if gate.precedes_change}
     preconditions |= {gate.id for gate in gates.GATES if gate.phase is gates.Phase.ZERO}
     assert covered == {gate.id for gate in gates.GATES} - preconditions
 

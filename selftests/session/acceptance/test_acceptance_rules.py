@@ -87,7 +87,7 @@ def site(tmp_path):
 
 
 def test_the_gates_that_protect_data_and_secrets_are_never_accepted(site):
-    assert {gate.id for gate in GATES if not gate.acceptable} == NEVER
+    assert {gate.id for gate in GATES if not gate.acceptable} >= NEVER
     for gate_id in NEVER:
         site.measure(gate_id, "wrong")
         assert "could lose data" in site.accept(gate_id)
@@ -314,7 +314,8 @@ def test_random_failures_acceptances_and_later_runs(tmp_path, seed):
     for _ in range(60):
         gate_id = rng.choice(gate_ids)
         if rng.random() < 0.4:
-            is_allowed = gate_id in BEFORE_RESTORE if is_restore_due else gate_id not in NEVER
+            is_acceptable = get_gate(gate_id).acceptable
+            is_allowed = gate_id in BEFORE_RESTORE if is_restore_due else is_acceptable
             is_expected = is_allowed and bool(latest.get(gate_id)) and gate_id not in accepted
             head = site.ledger.head
             assert bool(site.accept(gate_id)) != is_expected

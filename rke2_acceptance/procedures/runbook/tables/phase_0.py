@@ -34,7 +34,6 @@ GATES: tuple[Gate, ...] = (
         acceptable_before_restore=True,
         keeps_history=False,
         attestation_topic="where you saw that ADR-0004 and ADR-0005 are merged",
-        uses_api=False,
     ),
     Gate(
         id="0.2",
@@ -56,7 +55,6 @@ GATES: tuple[Gate, ...] = (
         acceptable=True,
         acceptable_before_restore=True,
         keeps_history=False,
-        uses_api=False,
     ),
     Gate(
         id="0.3",
@@ -72,7 +70,6 @@ GATES: tuple[Gate, ...] = (
         acceptable_before_restore=True,
         keeps_history=False,
         attestation_topic="where you saw that branch main is protected",
-        uses_api=False,
     ),
     Gate(
         id="0.4",
@@ -92,7 +89,6 @@ GATES: tuple[Gate, ...] = (
         ),
         acceptable=True,
         keeps_history=False,
-        uses_api=False,
     ),
     Gate(
         id="0.5",
@@ -114,7 +110,6 @@ GATES: tuple[Gate, ...] = (
         acceptable=True,
         acceptable_before_restore=True,
         keeps_history=False,
-        uses_api=False,
     ),
     Gate(
         id="0.6",
@@ -134,7 +129,6 @@ GATES: tuple[Gate, ...] = (
         acceptable=True,
         keeps_history=False,
         attestation_topic="the snapshot's name, and the ID of each VM on which you saw it",
-        uses_api=False,
     ),
     Gate(
         id="0.7",
@@ -151,7 +145,6 @@ GATES: tuple[Gate, ...] = (
         about_cluster=False,
         acceptable=True,
         keeps_history=False,
-        uses_api=False,
     ),
     Gate(
         id="0.8",
@@ -174,7 +167,6 @@ GATES: tuple[Gate, ...] = (
         extra_demands=deviations.HASH_ANNOTATIONS,
         keeps_history=False,
         covered_role=GateScope.CONTROL_PLANE,
-        uses_api=False,
     ),
     Gate(
         id="0.9",
@@ -191,6 +183,5 @@ GATES: tuple[Gate, ...] = (
         acceptable=True,
         acceptable_before_restore=True,
         keeps_history=False,
-        uses_api=False,
     ),
 )

@@ -10,6 +10,7 @@ from typing import Final
 
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.procedures.model.gate import Gate
+from rke2_acceptance.procedures.runbook.phases import Phase
 
 ETCD: Final = (Cause.API_DOWN.on(),)
 REGISTRATION: Final = (Cause.UNREGISTERED.on(),)
@@ -32,7 +33,7 @@ _FAILED_QUERY: Final = (Cause.QUERY_FAILS.on(), Cause.UNREGISTERED.on(), Cause.E
 def list_possible_causes(gate: Gate) -> tuple[str, ...]:
     """Return the causes in the gate's entry, and those that can explain any gate of its kind."""
     if_inconclusive = gate.causes_if_inconclusive
-    if gate.uses_api and not gate.drill:
+    if gate.uses_api and gate.phase is not Phase.ZERO and not gate.drill:
         if_inconclusive += _FAILED_QUERY
     causes = gate.symptom_of
     if not gate.drill:

@@ -200,7 +200,7 @@ class _BringUpRules(Rules):
     def survives_gated_restore(self, gate: Gate) -> bool:
         """Keep what cannot be repeated. The runbook tests the loss of a server after a restore."""
         is_done_once = self.survives_manual_restore(gate, has_workers=True)
-        is_repeated = gate.drill and gate.runs_with_workers
+        is_repeated = gate.stops_server and gate.runs_with_workers
         return not gate.about_cluster or (is_done_once and not is_repeated)
 
     def explain_deferral_ended(

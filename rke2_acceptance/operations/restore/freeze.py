@@ -93,6 +93,15 @@ class DrillState:
         return any(path.endswith(endings) for path in peer.preserved)
 
 
+def has_recovered(cluster: Cluster, observation: Observation) -> bool:
+    """Return whether every server was observed, and none needs a further step of a restore."""
+    servers = observation.servers
+    if len(servers) < len(cluster.control_planes) or any(state.is_held for state in servers):
+        return False
+    runs = list_drill_runs(observation) or [""]
+    return all(DrillState(cluster, observation, run).is_whole for run in runs)
+
+
 def choose_way_out(drill: DrillState) -> Decision:
     """Return what is safe now, provided that the drill's run is dead."""
     first = drill.first

@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 import shlex
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
+
+import msgspec
 
 from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -15,18 +17,25 @@ from rke2_acceptance.components.restore_drill.snapshot import Markers
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.operations.restore.actions import Action, Stop, Wait
-from rke2_acceptance.operations.restore.freeze import DrillState, choose_way_out, list_drill_runs
+from rke2_acceptance.operations.restore.freeze import (
+    DrillState,
+    choose_way_out,
+    has_recovered,
+    list_drill_runs,
+)
 from rke2_acceptance.operations.restore.observation import RestoreObserver, evaluate_reset_output
 from rke2_acceptance.operations.restore.snapshot import create_finder
 from rke2_acceptance.procedures.gates import FREEZE_ADVICE
 from rke2_acceptance.records.applylog.liveness import may_run_be_alive
+from rke2_acceptance.records.applylog.restore import DRILL_STEP, NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.drills import LeftoverLocks
+from rke2_acceptance.records.applylog.state.restores import NextStep
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rke2_acceptance.operations.restore.context import RestoreContext
 
-_CHOICE_FIELD: Final = "normal_start_of"
-"""The field of a log line that has the frozen run for which the lead has chosen option 1."""
 _RESTORED_FILE: Final = re.compile(r'"restored snapshot".*"path": ?"[^"]*/([\w.-]+)"', re.ASCII)
 _SECOND_RESTORE: Final = "not offered until option 1 has succeeded or option 3 was decided"
 
@@ -38,7 +47,7 @@ def has_unfinished_drill(ctx: RestoreContext) -> bool:
 
 def show_way_out(ctx: RestoreContext) -> tuple[str, ...]:
     """Show the one step that is safe now, or return the findings that forbid every step."""
-    ctx.conclude("A restore drill has not finished, so the servers may be FROZEN.")
+    _conclude(ctx, "stop", "A restore drill has not finished, so the servers may be FROZEN.")
     run = max(list_drill_runs(ctx.observation), default="")
     drill = DrillState(ctx.cluster, ctx.observation, run)
     try:
@@ -52,7 +61,8 @@ def show_way_out(ctx: RestoreContext) -> tuple[str, ...]:
             for finding in split_into_findings(error)
         )
     if may_be_alive:
-        ctx.conclude("A restore drill is running, or has left the servers FROZEN. Start nothing.")
+        headline = "A restore drill is running, or has left the servers FROZEN. Start nothing."
+        _conclude(ctx, "wait", headline)
         release = ctx.run.format_unlock_command(LeftoverLocks(RESTORE_GATE, holder, latch=False))
         advice = "ask the lock's holder, and only if their run is dead:"
         ctx.show("next", [advice, release, ctx.run.format_command("status")])
@@ -61,27 +71,53 @@ def show_way_out(ctx: RestoreContext) -> tuple[str, ...]:
     state = "The servers are FROZEN." if is_frozen else "A restore drill has not finished."
     match choose_way_out(drill):
         case Stop(findings):
-            ctx.conclude(f"{state} Start nothing more.")
+            _conclude(ctx, "stop", f"{state} Start nothing more.")
             ctx.show("output", [f"{drill.first.name}: {get_reset_stderr_path(run)}"])
             _show_options(ctx, drill, "not offered in this state")
             return findings
         case Wait(condition, hint):
-            ctx.conclude(f"{state} Do nothing until {condition}.")
+            _conclude(ctx, "wait", f"{state} Do nothing until {condition}.")
             ctx.show("diagnose", [adapt_advice(ctx.cluster, hint)])
             ctx.show("next", [ctx.run.format_command("status")])
         case Action() as action if not is_frozen or _record_choice(ctx, run):
-            ctx.conclude(f"{state} {action.title}.")
+            nodes = [command.node for command in action.commands]
+            _conclude(ctx, "action", f"{state} {action.title}.", nodes)
             _show_action(ctx, drill, action)
         case Action():
-            ctx.conclude(f"{state} Touch nothing until the lead has chosen an option.")
+            _conclude(ctx, "stop", f"{state} Touch nothing until the lead has chosen an option.")
             _show_options(ctx, drill, "the command below logs that choice, and starts nothing")
             ctx.show("next", [f"{ctx.run.format_command('status')} --authorize=NAME"])
         case _:
-            ctx.conclude("The servers have recovered from the restore drill.")
+            _conclude(ctx, "action", "The servers have recovered from the restore drill.")
             _show_second_restore(ctx, drill)
             command = ctx.run.format_unlock_command(LeftoverLocks(RESTORE_GATE, holder, latch=True))
             ctx.show("next", ["to remove what the drill has left, and to unlock drills:", command])
     return ()
+
+
+def show_logged_freeze(ctx: RestoreContext) -> None:
+    """Show how to end a FREEZE that this log has, but of which no server has shown a mark."""
+    if len(ctx.observation.servers) < len(ctx.cluster.control_planes):
+        _conclude(ctx, "stop", "This log has a FREEZE, so the servers may be FROZEN.")
+        ctx.show("next", ["once every server is reachable:", ctx.run.format_command("status")])
+        return
+    _conclude(ctx, "action", "This log has a FREEZE, but the drill is gone from the servers.")
+    advice = "to check the cluster, and to record in this log that the FREEZE has ended:"
+    if not has_recovered(ctx.cluster, ctx.observation):
+        advice = "the servers are not healthy; once the lead has had them rebuilt or repaired:"
+    command = ctx.run.format_unlock_command(LeftoverLocks(RESTORE_GATE, "", latch=True))
+    ctx.show("next", [advice, command])
+
+
+def _conclude(
+    ctx: RestoreContext,
+    kind: Literal["action", "wait", "stop"],
+    headline: str,
+    nodes: Sequence[str] = (),
+) -> None:
+    """Set the headline of the result, and record it as the next step for the JSON output."""
+    ctx.conclude(headline)
+    ctx.facts[DRILL_STEP] = msgspec.to_builtins(NextStep(kind, headline, list(nodes)))
 
 
 def _read_lock(ctx: RestoreContext) -> tuple[str, bool]:
@@ -125,9 +161,9 @@ def _read_reset_output(ctx: RestoreContext, drill: DrillState) -> str:
 def _record_choice(ctx: RestoreContext, run: str) -> bool:
     """Log the choice of option 1 if this command makes it, and return whether the log has it."""
     if name := ctx.request.authorized_by:
-        ctx.log_step("choose a normal start after the FREEZE", name=name, **{_CHOICE_FIELD: run})
+        ctx.log_step("choose a normal start after the FREEZE", name=name, **{NORMAL_START_OF: run})
         return True
-    return any(line.fields.get(_CHOICE_FIELD) == run for line in ctx.run.read_log().lines)
+    return any(line.fields.get(NORMAL_START_OF) == run for line in ctx.run.read_log().lines)
 
 
 def _show_action(ctx: RestoreContext, drill: DrillState, action: Action) -> None:

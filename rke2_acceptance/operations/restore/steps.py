@@ -359,6 +359,8 @@ def check_status(ctx: RestoreContext) -> Iterator[Finding]:
         show_takeover(ctx)
     elif freeze_status.has_unfinished_drill(ctx):
         obstacles = freeze_status.show_way_out(ctx)
+    elif ctx.run.read_log().undo_tracker.frozen:
+        freeze_status.show_logged_freeze(ctx)
     else:
         ctx.conclude("No restore is open.")
     record_summary(ctx, decision)

@@ -157,7 +157,7 @@ RUN_KINDS: Final = (
         build_cards="records.report.restore:build_restore_cards",
         extend_json="records.monitoring.restore:add_restore",
         write_report="records.report.pages.render:write_restore_report",
-        hidden_facts=("commands", "headline", "progress", "rows"),
+        hidden_facts=("commands", "drill_step", "headline", "progress", "rows"),
     ),
 )
 

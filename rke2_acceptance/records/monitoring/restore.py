@@ -5,6 +5,7 @@ from datetime import datetime
 import msgspec
 
 from rke2_acceptance.records.applylog.record import GateRecord
+from rke2_acceptance.records.applylog.restore import DRILL_STEP, ROWS
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.applylog.state.restores import (
     AttemptSummary,
@@ -16,7 +17,7 @@ from rke2_acceptance.records.applylog.state.restores import (
     RestoreState,
     get_progress,
 )
-from rke2_acceptance.records.monitoring.result import Result
+from rke2_acceptance.records.monitoring.result import Finding, Result
 from rke2_acceptance.records.report.restore_summary import compute_max_downtime, describe_downtime
 
 
@@ -55,12 +56,47 @@ def add_restore(result: Result, records: list[GateRecord], log: LogState) -> Res
     """Return the result with the restore, its next step and the state of the nodes."""
     progress = next(filter(None, map(get_progress, records)), Progress())
     latest = log.restores.latest
-    return RestoreResult(
+    extended = RestoreResult(
         **msgspec.structs.asdict(result),
         restore=_build_restore(latest) if latest else None,
         next=progress.next,
         nodes=progress.nodes,
     )
+    for record in records:
+        if DRILL_STEP in record.facts:
+            _add_unfinished_drill(extended, record)
+    return extended
+
+
+def _add_unfinished_drill(result: RestoreResult, record: GateRecord) -> None:
+    """Add the FREEZE and its next step. It is a warning, because it changes no exit status."""
+    step = msgspec.convert(record.facts[DRILL_STEP], NextStep)
+    rows = msgspec.convert(record.facts.get(ROWS, []), list[tuple[str, str]])
+    instructions = [line for label, line in rows if label in {"run", "next"}]
+    code = f"{record.key}.freeze"
+    finding = Finding(
+        id=code,
+        check=record.key,
+        code=code,
+        subject="",
+        level="WARN",
+        message=step.description,
+        cause=code,
+        details=[line for label, line in rows if label not in {"diagnose", "run", "next"}],
+        diagnose=[line for label, line in rows if label == "diagnose"],
+        fix=instructions,
+        since=None,
+        waived=False,
+        notify=True,
+    )
+    result.findings.insert(0, finding)
+    result.next = NextStep(step.kind, "\n".join([step.description, *instructions]), step.nodes)
+    for check in result.checks:
+        if check.id == record.key and check.status == "PASS":
+            check.status = "WARN"
+            check.summary = step.description
+    if result.status == "PASS":
+        result.status = "WARN"
 
 
 def _build_restore(logged: LoggedRestore) -> Restore:

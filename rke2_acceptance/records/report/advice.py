@@ -23,6 +23,7 @@ from rke2_acceptance.records.applylog.record import (
     LineKind,
     parse_name_set,
 )
+from rke2_acceptance.records.applylog.state.ended_freeze import has_freeze_ended
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.restores import get_restore_step
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
@@ -392,8 +393,11 @@ def _advise_on_failed_gates(statuses: Sequence[GateStatus], log: LogState) -> Ad
 def _needs_rerun(record: GateRecord, log: LogState) -> bool:
     """Return whether a failing gate must be dealt with before the gates that are due.
 
-    An inconclusive gate that is not about the cluster can wait.
+    An inconclusive gate that is not about the cluster can wait, and so can a restore drill
+    whose FREEZE has ended, because its reset may have made earlier gates due.
     """
+    if has_freeze_ended(record):
+        return False
     gate = gates.get_gate(record.gate)
     urgent = record.verdict is Verdict.FAIL or gate.about_cluster
     return needs_escalation(gate, record, log) or (
@@ -435,7 +439,7 @@ def advise_on_run(run: DueRun, log: LogState) -> Advice:
     ]
     return Advice(
         make_command_formatter(log, for_gates=True)(*selection),
-        [f"repair what {record.key} reports" for record in failing[:1]],
+        [drill_advice.describe_repair(record) for record in failing[:1]],
         [*run.instructions, *describe_attestations(unattested, log)],
         list(due),
     )

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.milestones import LOCKING
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.state.drills import SENDING, UNDO_SUFFIX, LeftoverLocks
+from rke2_acceptance.records.applylog.state.ended_freeze import has_freeze_ended
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,6 +21,8 @@ _CLEAR_LATCH_OPTION: Final = "--clear-latch=NAME: what was repaired"
 
 def needs_escalation(gate: Gate, record: GateRecord, log: LogState) -> bool:
     """Return whether this result calls for the lead instead of a command to re-run the gate."""
+    if has_freeze_ended(record):
+        return False
     if gate.needs_authorization and not gate.is_declared:
         return not _has_only_taken_lock(record, log)
     return gate.attested_with_drill and record.verdict is Verdict.FAIL
@@ -34,6 +37,13 @@ def _has_only_taken_lock(drill: GateRecord, log: LogState) -> bool:
         if line.fields.get("state") == SENDING
     }
     return sent_steps == {LOCKING}
+
+
+def describe_repair(record: GateRecord) -> str:
+    """Return what has to happen before a gate that has failed is run again."""
+    if has_freeze_ended(record):
+        return f"find out why {record.key} did not pass; the lead decides when it is done again"
+    return f"repair what {record.key} reports"
 
 
 def list_due_undos(log: LogState) -> list[GateRecord]:

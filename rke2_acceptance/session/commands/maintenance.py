@@ -39,6 +39,7 @@ from rke2_acceptance.session.leftovers.unfinished_drills import (
     undo_object_edit,
 )
 from rke2_acceptance.session.output.sanitize import sanitize_output, sanitize_output_line
+from rke2_acceptance.session.restore.ended import have_servers_recovered
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.startup import get_operator_name
 from rke2_acceptance.session.state import CLUSTER
@@ -93,9 +94,10 @@ def run_maintenance_command(config: pytest.Config) -> bool:
                 *(f"  {summarize_finding(problem)}" for problem in problems[:6]),
             ]
         lines += [f"{undo.key} remains unresolved" for undo in open_undos]
-        if fields["state"] == "kept":
+        if fields["state"] == "kept" and "start_commands" not in fields:
             lines.append(FOLLOW_THE_RESTORE)
         elif needs_repair:
+            lines += fields.get("start_commands", ())
             lines.append("repair that first, then run this command again")
         options = parse_target_options(shlex.join(config.invocation_params.args))
         config.pluginmanager.getplugin("terminalreporter").write_line(
@@ -157,6 +159,16 @@ def _clear_latch(run: Run, locks: DrillLocks, _decision: str) -> dict[str, Any]:
     _require_no_live_lock(run, locks)
     marks = restore_drill.list_drill_marks(run)
     problems = problems or restore_drill.clean_up_restore_drills(run)
+    if problems and marks and have_servers_recovered(run):
+        # `restore status` has no step left in this state, except this command.
+        servers = [node.name for node in cluster.control_planes]
+        return {
+            "state": "kept",
+            "what": "etcd has recovered from the restore drill, but the latch was not cleared",
+            "whole": False,
+            "now": problems,
+            "start_commands": unfinished_drills.list_start_commands(findings, servers),
+        }
     if problems and marks:
         cause = "a restore drill has not finished"
         if any(mark.shows_reset for mark in marks):

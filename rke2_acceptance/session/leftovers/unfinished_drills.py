@@ -366,6 +366,15 @@ def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[st
         yield from map(Fix, format_manual_unseal_hint(cluster, drill.run).splitlines())
 
 
+def list_start_commands(findings: Iterable[str], hosts: Collection[str | None]) -> list[str]:
+    """Return the commands that start the stopped services which were found on these hosts."""
+    return [
+        finding.start_command
+        for finding in findings
+        if isinstance(finding, _StoppedServiceFinding) and finding.where in hosts
+    ]
+
+
 def _suggest_service_starts(
     run: RunState, drills: Sequence[UnfinishedDrill], observations: Sequence[str]
 ) -> list[str]:
@@ -373,11 +382,7 @@ def _suggest_service_starts(
     targets = {
         drill.target for drill in drills if drill.made_changes and gates.is_built_in(drill.gate)
     }
-    commands = [
-        Fix(finding.start_command)
-        for finding in observations
-        if isinstance(finding, _StoppedServiceFinding) and finding.where in targets
-    ]
+    commands = [Fix(command) for command in list_start_commands(observations, targets)]
     if not commands:
         return []
     if RestoreGuards(run.cluster, run.client).is_any_guarded(run.cluster.control_planes):

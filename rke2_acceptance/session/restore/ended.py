@@ -1,4 +1,4 @@
-"""Asks the servers about the restore that is open in this log, which a colleague may have ended."""
+"""Asks the servers whether a restore or a restore drill has ended, which the log may not know."""
 
 from __future__ import annotations
 
@@ -32,3 +32,14 @@ def find_open_restore(run: RunState) -> str:
     run.log_step("the restore has ended", state="done", **{OPEN_RESTORE: "", OUTCOME: outcome})
     run.add_note(f"the restore {restore_id} was ended from another workstation")
     return ""
+
+
+def have_servers_recovered(run: RunState) -> bool:
+    """Return whether every server is unsealed, runs and votes again after a restore drill."""
+    # Hardly any run gets this far, and these modules are slow to import.
+    from rke2_acceptance.operations.restore.attempt import Attempt
+    from rke2_acceptance.operations.restore.freeze import has_recovered
+    from rke2_acceptance.operations.restore.observation import RestoreObserver
+
+    observer = RestoreObserver(run.cluster, PathLookupClient(run.cluster, run.client))
+    return has_recovered(run.cluster, observer.observe(Attempt()))

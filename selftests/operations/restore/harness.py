@@ -128,6 +128,7 @@ class StepResult:
     steps: list = field(default_factory=list)
     observation: object = None
     rows: list = field(default_factory=list)
+    facts: dict = field(default_factory=dict)  # those of the last gate
 
     @property
     def title(self):
@@ -303,6 +304,7 @@ class RestoreLab:
     def _run_gate(self, declared, run, result):
         """Add a gate's outcome to the result, and return whether the step may go on."""
         facts = {}
+        result.facts = facts
         name = declared.gate.id.rpartition(".")[2]
         client = PathLookupClient(self.cluster, run.client)
         context = RestoreContext(

@@ -12,11 +12,16 @@ from rke2_acceptance.lab.components.restore.faults import inject_frozen_drill
 from rke2_acceptance.operations.restore import freeze_status
 from rke2_acceptance.operations.restore.actions import Action
 from rke2_acceptance.operations.restore.attempt import Attempt
-from rke2_acceptance.operations.restore.freeze import DrillState, choose_way_out
+from rke2_acceptance.operations.restore.freeze import DrillState, choose_way_out, has_recovered
 from rke2_acceptance.operations.restore.state import EtcdMember, NodeSettings, NodeState
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.monitoring.restore import add_restore
+from rke2_acceptance.records.monitoring.result import build_result
 from selftests.components.nodes.stock_hosts import CLUSTER
 from selftests.operations.restore.harness import FIRST, SERVER_DIR, THIRD, LabClient
 from selftests.operations.restore.test_restarts import observe
+from selftests.records.applylog.log_builder import AT, LogBuilder, build_record
+from selftests.records.applylog.test_ended_freeze import freeze
 
 NODES = CLUSTER.control_planes
 NAMES = [node.name for node in NODES]
@@ -130,6 +135,40 @@ def test_a_start_needs_the_logged_choice_of_the_lead(lab):
     assert "seal.sh lift" in lab.step("status", authorized_by="Lead").text
     first = lab.cluster.first_control_plane.name
     assert re.search(rf"seal\.sh lift \S+ {first}\b", lab.step("status").text)
+
+
+def test_json_names_the_freeze_and_the_next_step(lab):
+    def get_json(**options):
+        record = build_record("restore.status.nodes", facts=lab.step("status", **options).facts)
+        result = build_result({record.key: record}, cluster="lab", exit_code=0, started=AT)
+        return add_restore(result, [record], LogState())
+
+    healthy = get_json()
+    assert (healthy.status, healthy.findings, healthy.next) == ("PASS", [], None)
+    lab.call(inject_frozen_drill, lab.world)
+    frozen = get_json()
+    assert (frozen.status, frozen.next.kind) == ("WARN", "stop")
+    assert "FROZEN" in frozen.findings[0].message
+    assert frozen.next.description.endswith("restore status --authorize=NAME")
+    chosen = get_json(authorized_by="Lead")
+    assert (chosen.next.kind, chosen.next.nodes) == ("action", [FIRST])
+    assert "seal.sh lift" in chosen.next.description
+
+
+def test_a_freeze_that_a_colleague_has_ended_leads_to_clearing_the_latch(lab):
+    for line in freeze(LogBuilder()).lines:
+        lab.ledger.append(line.kind, **line.fields)
+    assert "record in this log that the FREEZE has ended" in lab.step("status").text
+    lab.disconnect(THIRD)
+    text = lab.step("status").text
+    assert "may be FROZEN" in text
+    assert "has ended" not in text
+
+
+def test_servers_have_recovered_only_if_all_are_observed_and_started():
+    assert has_recovered(CLUSTER, observe(*build_servers(3)))
+    assert not has_recovered(CLUSTER, observe(*build_servers(2)))
+    assert not has_recovered(CLUSTER, observe(*build_servers(3)[:2]))
 
 
 def take_lock(lab):

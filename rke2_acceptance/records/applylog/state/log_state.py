@@ -11,7 +11,7 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import TYPE_CHECKING, Self
 
-from rke2_acceptance.cluster.queries.milestones import BEGIN
+from rke2_acceptance.cluster.queries.milestones import BEGIN, INSPECTED_AFTERWARDS
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.gate import GateScope
@@ -46,6 +46,7 @@ from rke2_acceptance.records.applylog.state.drills import (
     UndoTracker,
     parse_steps,
 )
+from rke2_acceptance.records.applylog.state.ended_freeze import end_freeze
 from rke2_acceptance.records.applylog.state.logged_cluster import LoggedCluster
 from rke2_acceptance.records.applylog.state.plain_drills import AlarmTracker
 from rke2_acceptance.records.applylog.state.restores import RestoreHistory
@@ -233,7 +234,7 @@ class LogState:
         self.rolls.add_line(line)
         self.excerpt.add_line(line)
         # Any run may find that the cluster has recovered from a killed drill.
-        self.undo_tracker.add_line(line, None, self.current.identity)
+        self._track_undos(line, None)
         self.progress.add_line(line, None)
         if line.kind is LineKind.RUN_START:
             self._begin_run(line)
@@ -256,7 +257,7 @@ class LogState:
         with gates.override_declarations(self.declarations) if may_be_restore else nullcontext():
             self.current.add_line(line, record)
             self.historical.add_line(line, record)
-        self.undo_tracker.add_line(line, record, self.current.identity)
+        self._track_undos(line, record)
         self.alarms.add_line(line)
         self.excerpt.add_line(line)
         if record:
@@ -280,6 +281,18 @@ class LogState:
             self._apply_acceptance(line)
         elif line.kind is LineKind.RUN_START:
             self._begin_run(line)
+
+    def _track_undos(self, line: LogLine, record: GateRecord | None) -> None:
+        """Update the open undos, and the record of a restore drill whose FREEZE the line ends."""
+        is_check = line.kind is LineKind.LATCH or line.fields.get("step") == INSPECTED_AFTERWARDS
+        frozen = self.undo_tracker.frozen if is_check else ()
+        self.undo_tracker.add_line(line, record, self.current.identity)
+        if not frozen or self.undo_tracker.frozen:
+            return
+        key = frozen[0].gate.removesuffix(UNDO_SUFFIX)
+        for records in (self.current.records, self.historical.records, self.latest_records):
+            if key in records and records[key].run == frozen[0].run:
+                records[key] = end_freeze(records[key], line)
 
     def _apply_acceptance(self, line: LogLine) -> None:
         """Mark the records that the line names as ACCEPTED, unless they have been replaced."""

@@ -85,7 +85,7 @@ class NodeProgress(msgspec.Struct):
 
 
 class NextStep(msgspec.Struct):
-    """What the restore needs next. Only `restore next` prints the command of an action."""
+    """What a restore or a FREEZE needs next. Only `restore next` prints a restore's commands."""
 
     kind: Literal["action", "wait", "stop", "done"]
     description: str

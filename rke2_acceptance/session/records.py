@@ -36,6 +36,7 @@ from rke2_acceptance.records.applylog.record import (
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
 from rke2_acceptance.records.report.left_out import explain_unmeasured
+from rke2_acceptance.session.fault_identities import list_outranked, serialize_faults
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
 
 if TYPE_CHECKING:
@@ -105,9 +106,7 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     if attempt.not_run:
         return found
     findings = split_into_findings(reason)
-    # Many findings share one tuple, so equal tuples are removed before they are read.
-    groups = dict.fromkeys(finding.unchecked for finding in findings)
-    outranked = list(dict.fromkeys(Finding(text) for group in groups for text in group))
+    outranked = list_outranked(findings)
     if gate.symptom_of:
         found |= _drop_empty_fields(refusals=_serialize_refusals(outranked, cluster))
     if not gate.acceptable:
@@ -121,7 +120,7 @@ def serialize_failure(attempt: GateAttempt, cluster: Cluster) -> dict[str, Any]:
     lists: list[Sequence[str]] = [findings, unchecked, *(finding.details for finding in findings)]
     is_cut = any(len(items) > MAX_LOGGED_ITEMS for items in lists)
     found["abbreviated"] = is_cut or is_abbreviated(str(list_observations(found)))
-    return found
+    return found | serialize_faults(attempt, cluster)
 
 
 def _serialize_refusals(reasons: Sequence[Finding], cluster: Cluster) -> list[dict[str, Any]]:

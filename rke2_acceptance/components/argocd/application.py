@@ -23,6 +23,7 @@ from rke2_acceptance.cluster.queries.findings import (
     combine_findings,
     format_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationObject,
     ApplicationSpec,
@@ -34,6 +35,7 @@ from rke2_acceptance.cluster.queries.polling import WaitPolicy
 from rke2_acceptance.cluster.queries.results import ReadInterval, Unknown, excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.argocd.cli import (
     format_argocd_hint,
@@ -261,7 +263,10 @@ def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
     if sync.status != "Synced":
         state = excerpt(sync.status) if sync.status else "not compared yet"
         last_sync = application.operation
+        resources = application.status.resources
+        differing = [str(item) for item in resources if item.sync == "OutOfSync"]
         finding = Finding(f"{application} is {state}", expected="expected Synced")
+        finding = identify(finding, differing)
         yield explain_sync(finding, last_sync) if last_sync and not errors else finding
     elif (
         sync.compared_to is not UNSET
@@ -272,12 +277,18 @@ def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
         )
         yield Finding(f"{application} is Synced to an outdated source", details=[source])
     if health != "Healthy":
-        yield Finding(
+        finding = Finding(
             f"{application}: its health is {excerpt(health)}",
             expected="expected Healthy",
             details=describe_unhealthy_resources(application),
             hint=get_repair("H27.unhealthy") if health == "Degraded" else "",
         )
+        faults = (
+            f"{item} is {item.health.status}: {mask_counters(item.health.message)}"
+            for item in application.status.resources
+            if item.health.status not in {"", "Healthy"}
+        )
+        yield identify(finding, faults)
 
 
 def _check_status_is_recent(
@@ -318,6 +329,7 @@ def _check_status_is_recent(
             yield Finding(
                 message,
                 expected=f"expected at most {limits.argocd_self_heal:g} s",
+                identity=[f"the status of {application} is stale"],
                 details=details,
                 hint=hint,
                 may_be_effect=True,
@@ -410,6 +422,7 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
             state,
             expected="expected Succeeded",
             details=describe_sync(last_sync),
+            identity=[f"{subject} is {last_sync.phase}", *_list_sync_faults(last_sync)],
             hint=show,
             may_be_effect=True,
         )
@@ -470,11 +483,22 @@ def describe_sync(sync: Operation) -> list[str]:
     return details
 
 
+def _list_sync_faults(sync: Operation) -> list[str]:
+    """Return the identities of the sync's message and of every object that it failed to apply."""
+    failures = [
+        f"{item}: {mask_counters(item.message)}"
+        for item in sync.result.resources
+        if item.has_failed
+    ]
+    return [mask_counters(sync.message), *failures]
+
+
 def explain_sync(finding: Finding, sync: Operation) -> Finding:
     """Add the messages and the repair of a sync that has failed or is still running."""
     if not (sync.running or sync.failed):
         return finding
     finding = finding.copy_with(details=(*describe_sync(sync), *finding.details))
+    finding = identify(finding, _list_sync_faults(sync))
     messages = [result.message for result in sync.result.resources if result.has_failed]
     is_about_git = sync.message.startswith("ComparisonError")
     known_errors = COMPARISON_ERRORS if is_about_git else SYNC_ERRORS
@@ -492,7 +516,7 @@ def explain_condition(
     if condition_type == "SyncError" and sync and sync.failed and sync.message:
         # The condition only repeats the sync's message, without the resource that has failed.
         return explain_sync(finding, sync)
-    finding = Finding(finding, details=[quote_error(message)])
+    finding = identify(Finding(finding, details=[quote_error(message)]), [mask_counters(message)])
     known = find_known_error(message, SYNC_ERRORS)
     if condition_type == "SyncError":
         return add_known_error(Finding(finding, hint=get_repair("H27.sync-failed")), known)

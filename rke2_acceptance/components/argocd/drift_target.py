@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.json_models import parse_optional_time
 from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.results import excerpt
@@ -163,11 +164,12 @@ class TargetSearch:
         details = self._skipped[:_MAX_REASONS]
         if omitted := len(self._skipped) - len(details):
             details.append(f"and {omitted} more")
-        return Finding(
+        finding = Finding(
             f"no ConfigMap of {self._root} or its children can be edited",
             details=[*details, exclusions],
             hint=Fix(advice),
         )
+        return identify(finding, self._skipped)
 
 
 def get_self_heal_obstacle(application: Application) -> str:

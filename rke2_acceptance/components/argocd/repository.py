@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
     combine_findings,
     format_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
 from rke2_acceptance.cluster.queries.kube.model import parse_list
@@ -26,6 +27,7 @@ from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError, ReadInterval, Unknown, excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.argocd.application import require_inventory_names
 from rke2_acceptance.components.argocd.cli import (
@@ -203,6 +205,7 @@ def _describe_failure(error: str, cluster: Cluster) -> Finding:
         hint=Diagnose(logs),
         subjects=[Subject(Kind.CONTROLLER, "argocd-repo-server")],
     )
+    finding = identify(finding, [mask_counters(error)])
     known = find_known_error(error, COMPARISON_ERRORS)
     if known is CREDENTIAL_REFUSED:
         repair = f"{_RECREATE_SECRET_HINT}, with a valid token"
@@ -241,6 +244,7 @@ def _check_connection_is_recent(
         yield Finding(
             message,
             details=[quote_error(state.message)] if state.message else [],
+            identity=[f"{message}: {mask_counters(state.message)}"],
             hint=Diagnose(f"{logs}/argocd-repo-server"),
             subjects=[Subject(Kind.CONTROLLER, "argocd-repo-server")],
         )
@@ -260,7 +264,7 @@ def _check_connection_is_recent(
         stale_message = (
             f"the repository's state is {age:.0f} s old: the hard refresh did not test it again"
         )
-        yield Finding(stale_message, hint=hint)
+        yield Finding(stale_message, hint=hint, identity=["the repository's state is stale"])
     elif compute_elapsed_bounds(attempted_at, read_interval, clock)[1] < -cluster.limits.clock_skew:
         future_message = (
             f"the repository's attemptedAt is in the future, at {attempted_at:%Y-%m-%dT%H:%M:%SZ}"

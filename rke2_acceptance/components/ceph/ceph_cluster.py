@@ -228,6 +228,7 @@ def check_pool_usable(
         yield Finding(
             f"Ceph has no pool {excerpt(pool)}",
             details=[f"it has {join_abbreviated(names)}"],
+            identity=[f"Ceph has no pool {pool}"],
             hint=Fix(
                 "have Ceph's administrator create and initialize the pool, or correct its name in "
                 "storageclass.yaml and in the inventory"
@@ -318,6 +319,7 @@ def check_osds_reachable(ceph: CephCluster, cluster: Cluster) -> Iterator[Findin
         yield Finding(
             f"{len(addresses)} of {hosts} cannot be reached, so volumes would hang",
             where=", ".join(nodes),
+            identity=[f"{node} cannot reach the OSD {place}" for node in nodes for place in places],
             details=details,
             hint=Fix(
                 "allow the nodes to reach the OSDs' ports, on the gateway and on those hosts; "

@@ -23,6 +23,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Level,
     combine_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.requests import HostCommand, NoResponse, StreamCommand
@@ -36,7 +37,8 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import format_first_names, shorten
+from rke2_acceptance.common.messages.incidentals import mask_counters
+from rke2_acceptance.common.messages.text import format_first_names, format_omitted, shorten
 from rke2_acceptance.components.cilium.connectivity_history import (
     DROP_TEST,
     LOG_TEST,
@@ -86,7 +88,7 @@ _PASSED = re.compile(
 )
 _FAILED = re.compile(
     rf"❌ (?:{_NAMESPACE})?(?P<failed>\d{{1,6}})/(?P<tests>\d{{1,6}}) tests failed "
-    rf"\(\d{{1,6}}/(?P<actions>\d{{1,6}}) actions\), {_COUNTS}:?"
+    rf"\((?P<failed_actions>\d{{1,6}})/(?P<actions>\d{{1,6}}) actions\), {_COUNTS}:?"
 )
 # This matches a failure summary that another CLI version words differently.
 _UNRECOGNIZED_FAILURE = re.compile(rf"❌ ?(?:{_NAMESPACE})?\d+\S* tests? failed\b.*")
@@ -171,6 +173,8 @@ class ConnectivityReport:
     skipped: dict[str, str] = field(default_factory=dict)  # the skip reason by test
     failed: tuple[str, ...] = ()
     failed_actions: tuple[str, ...] = ()
+    actions_by_failed_test: dict[str, list[str]] = field(default_factory=dict)  # not shortened
+    failed_action_count: int = 0  # according to the totals
     scenarios: set[tuple[str, str]] = field(default_factory=set)  # test and scenario
     actions: set[Action] = field(default_factory=set)
     single_node: bool = False  # tests that need two nodes were skipped
@@ -237,6 +241,7 @@ class ConnectivityParser:
         if match := _PASSED.fullmatch(text) or _FAILED.fullmatch(text):
             names = "tests", "failed", "actions", "skipped", "less"
             report.totals += (Totals(*(int(match.groupdict().get(name, 0)) for name in names)),)
+            report.failed_action_count += int(match.groupdict().get("failed_actions", 0))
         elif _REPORT_HEADING.fullmatch(text):
             self._heading_count += 1
         elif _UNRECOGNIZED_FAILURE.fullmatch(text):
@@ -244,6 +249,7 @@ class ConnectivityParser:
         elif self._in_report and (match := _FAILED_TEST.fullmatch(text)):
             report.failed = tuple(dict.fromkeys([*report.failed, match["name"]]))
         elif self._in_report and (match := _FAILED_ACTION.fullmatch(text)):
+            report.actions_by_failed_test.setdefault(self._current_test, []).append(match["what"])
             if len(report.failed_actions) < _MAX_FAILED_ACTIONS:
                 report.failed_actions += (shorten(match["what"], _MAX_LINE_LENGTH),)
         else:
@@ -510,12 +516,15 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
         names = format_first_names(map(excerpt, failed_tests), _MAX_LISTED_NAMES)
         details = [names or "the report does not name them"]
         details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
+        if others := sum(map(len, report.actions_by_failed_test.values())) - len(details[1:]):
+            details[-1] += f", and {format_omitted(others)}"
         hint = "the whole output is in the evidence; for more: cilium sysdump"
         yield Finding(
             f"{failed} of {tests} connectivity tests failed",
             details=details,
             hint=hint,
             may_be_effect=True,
+            identity=_identify_failures(report, failed_tests, failed),
         )
     if not tests:
         message = "the connectivity test ran no test at all: something filters them"
@@ -526,13 +535,29 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[str]:
     if filtered := [name for name, reason in report.skipped.items() if "by user" in reason]:
         names = format_first_names(map(excerpt, filtered), _MAX_LISTED_NAMES)
         message = f"a filter left out tests: {names}"
-        yield Finding(message, hint="run it without --test", cause=_FILTER_CAUSE)
+        identity = [f"test {name} is filtered out" for name in filtered]
+        yield Finding(message, hint="run it without --test", cause=_FILTER_CAUSE, identity=identity)
     if _NO_POLICIES_TEST in report.skipped:
         yield _build_finding(
             f"the test {_NO_POLICIES_TEST} was skipped: "
             f"{excerpt(report.skipped[_NO_POLICIES_TEST])}",
             cause=_FILTER_CAUSE if _NO_POLICIES_TEST in filtered else "",
         )
+
+
+def _identify_failures(report: ConnectivityReport, tests: list[str], count: int) -> Iterator[str]:
+    """Yield the identity of each failed test and action, and count those that are not listed."""
+    yield from (f"test {name} failed" for name in tests)
+    if count > len(tests):
+        yield f"{format_omitted(count - len(tests))} tests failed"
+    unlisted = report.failed_action_count
+    for test, actions in report.actions_by_failed_test.items():
+        unlisted -= len(actions)
+        if test not in report.reevaluated:
+            # The CLI numbers the actions in the random order in which it visits the pods.
+            yield from (mask_counters(re.sub(r"^(\S+)-\d+: ", r"\1: ", text)) for text in actions)
+    if unlisted > 0:
+        yield f"{unlisted} failed actions are not listed"
 
 
 def _check_required_scenarios_ran(report: ConnectivityReport) -> Iterator[str]:
@@ -554,7 +579,7 @@ def _check_required_scenarios_ran(report: ConnectivityReport) -> Iterator[str]:
         )
     elif not any(_OTHER_NODE_POD in name for name in destinations):
         names = format_first_names(map(excerpt, sorted(destinations)), _MAX_LISTED_NAMES)
-        yield Finding("pod-to-pod runs on one node only", details=[f"to {names}"])
+        yield identify(Finding("pod-to-pod runs on one node only", details=[f"to {names}"]))
     if "pod-to-service" not in scenarios_run:
         yield f"the test {_NO_POLICIES_TEST} did not run pod-to-service"
     if not scenarios_run & {"pod-to-world", "pod-to-cidr"}:

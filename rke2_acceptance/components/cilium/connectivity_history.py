@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.cluster.inventory.cluster import Label
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.cluster.queries.host.clocks import build_clock_request, read_clock_skew
+from rke2_acceptance.cluster.queries.identities import identify, identify_pod
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecTarget, read_exec_output
@@ -26,6 +27,7 @@ from rke2_acceptance.cluster.queries.kube.pods import parse_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_unknown, query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, require_known
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_count, sanitize
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS
 from rke2_acceptance.components.pods.system_components import (
@@ -211,12 +213,14 @@ class CiliumHistory(Observer):
 
 def check_no_new_restarts(before: CiliumState, after: CiliumState) -> Iterator[Finding]:
     """Yield a finding for each container that restarted, and for each agent that was replaced."""
+    identities = {pod.name: identify_pod(pod) for pod in after.pods}
     for source in list_log_sources(after.pods, before.pods):
         if source.recently_restarted and source.container != _OPERATOR_CONTAINER:
             pod = sanitize(source.pod, _MAX_NAME_LENGTH)
             container = sanitize(source.container, _MAX_NAME_LENGTH)
             yield Finding(
                 f"{container} in {pod} restarted during the connectivity test",
+                identity=[f"{container} in {identities[source.pod]} restarted"],
                 hint=Diagnose(
                     f"kubectl -n {SYSTEM_NAMESPACE} logs {pod} -c {container} --previous"
                 ),
@@ -226,6 +230,7 @@ def check_no_new_restarts(before: CiliumState, after: CiliumState) -> Iterator[F
         if CILIUM_AGENT.label in agent.labels and agent.uid not in remaining:
             yield Finding(
                 f"the Cilium agent {excerpt(agent.name)} ended during the connectivity test",
+                identity=[f"{identify_pod(agent)} ended"],
                 hint=Diagnose(CILIUM_AGENT.hint),
             )
 
@@ -250,6 +255,7 @@ def check_no_new_drops(
                     f"Cilium dropped {format_count(count, 'packet')} during the connectivity test",
                     where=sanitize(node, _MAX_NAME_LENGTH),
                     details=[f"the reason is {excerpt(reason)}"],
+                    identity=[f"Cilium dropped packets on {node}: {reason}"],
                     hint="the counters are in the evidence; for more: cilium sysdump",
                 )
 
@@ -282,7 +288,8 @@ def check_no_new_log_errors(
         return ()
     details = [excerpt(line) for line in list(dict.fromkeys(lines))[:_MAX_QUOTED_LINES]]
     message = "Cilium logged errors or warnings that are not dated before the connectivity test"
-    return (Finding(message, details=details, hint=Diagnose(AGENT_LOGS)),)
+    finding = Finding(message, details=details, hint=Diagnose(AGENT_LOGS))
+    return (identify(finding, sorted(set(map(mask_counters, lines)))),)
 
 
 def _is_older(line: str, start: datetime) -> bool:

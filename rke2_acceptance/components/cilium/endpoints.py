@@ -291,7 +291,11 @@ def check_pods_have_endpoints(network: PodNetwork, cluster: Cluster) -> Findings
     ]
     if omitted := findings[_MAX_LISTED_PODS:]:
         findings[_MAX_LISTED_PODS:] = [
-            Finding(f"and {format_omitted(len(omitted))} pods", hint="the report names them all")
+            Finding(
+                f"and {format_omitted(len(omitted))} pods",
+                hint="the report names them all",
+                identity=[fault for finding in omitted for fault in finding.identity],
+            )
         ]
     # A duplicate address forbids an acceptance of the gate, so it comes first and is never omitted.
     return (*_check_unique_addresses(network), *findings)
@@ -352,6 +356,7 @@ def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) 
             details=details,
             diagnose=[POD_POOL_HINT],
             fix=[get_repair("H25.pod-cidr")],
+            identity=[f"{description} has an address outside {cluster.network.pods}"],
         )
     details = [] if ipv4 else ["it has no IPv4 address"]
     if (endpoint := network.endpoints.get(pod.name)) is None:
@@ -373,6 +378,7 @@ def _check_pod_endpoint(pod: RunningPod, network: PodNetwork, cluster: Cluster) 
             details=details,
             hint=_RESTART_HINT,
             may_be_effect=not (outside and pod_cidrs),
+            identity=[f"{description}: {detail}" for detail in details],
         )
         if details
         else None

@@ -18,6 +18,7 @@ from msgspec import Meta, field
 from rke2_acceptance.cluster.queries import commands
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Wait
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.json_models import (
     Count,
     JsonModel,
@@ -315,7 +316,7 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
     message, node_count = f"hubble-relay is connected to {status.connected}", len(cluster.nodes)
     hint = "kubectl -n kube-system get pods -l k8s-app=cilium -o wide"
     if status.unavailable:
-        names = ", ".join(map(excerpt, status.unavailable_names)) or "it does not name them"
+        names = ", ".join(map(excerpt, sorted(status.unavailable_names))) or "it does not name them"
         details = [f"{status.unavailable} unavailable: {names}", "it needs TCP 4244 to each (E.5)"]
         unavailable = {name.rpartition("/")[2] for name in status.unavailable_names}
         where = ", ".join(node.name for node in cluster.nodes if node.name in unavailable)
@@ -391,17 +392,19 @@ def check_flow_count_grows(
         message = f"`hubble status` reports {last.flows:,} buffered flows but 0 seen flows"
         raise InconclusiveError(
             Finding(
-                message, details=[f"version {excerpt(last.version)}"], hint=Diagnose(_RELAY_LOGS)
+                message,
+                details=[f"version {excerpt(last.version)}"],
+                hint=Diagnose(_RELAY_LOGS),
+                identity=[f"Hubble {last.version} reports 0 seen flows"],
             )
         )
     message = f"hubble-relay's flow count did not rise above {lowest:,} within {within:g} s"
-    return (
-        Finding(
-            message,
-            hint=Diagnose(f"hubble observe --last 20; {AGENT_LOGS}"),
-            subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
-        ),
+    finding = Finding(
+        message,
+        hint=Diagnose(f"hubble observe --last 20; {AGENT_LOGS}"),
+        subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
     )
+    return (identify(finding, summary="hubble-relay's flow count does not rise"),)
 
 
 def summarize_hubble_status(status: HubbleStatus) -> dict[str, Any]:
@@ -430,16 +433,17 @@ def check_flows_observed(flows: Flows, registered: NodeList) -> Findings:
         )
     if not flows.flows:
         hint = f"{SHOW_CILIUM_CONFIG} | grep enable-hubble"
-        return (
-            Finding(
-                "`hubble observe` shows no flow at all",
-                details=flows.gaps,
-                hint=Diagnose(hint),
-                subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
-            ),
+        message = "`hubble observe` shows no flow at all"
+        finding = Finding(
+            message,
+            details=flows.gaps,
+            hint=Diagnose(hint),
+            subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
         )
+        return (identify(finding, flows.missing_nodes),)
     message = f"no flow of {len(flows.flows)} has a verdict and the identity of both ends"
-    return (Finding(message, details=flows.gaps, hint=Diagnose("kubectl get ciliumidentities")),)
+    finding = Finding(message, details=flows.gaps, hint=Diagnose("kubectl get ciliumidentities"))
+    return (identify(finding, flows.missing_nodes, summary="no flow has identities"),)
 
 
 def _is_from_this_cluster(flow: Flow, registered: NodeList) -> bool:

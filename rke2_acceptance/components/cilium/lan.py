@@ -324,6 +324,9 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
             where=target,
             hint=_NOT_LISTENING_HINT if is_refused else get_repair("H25.hubble-port"),
             symptom_of=causes,
+            identity=[
+                f"{source} to {target}, TCP {HUBBLE_PORT}: {tcp_result.value}" for source in sources
+            ],
             may_be_effect=True,
         )
 
@@ -379,6 +382,11 @@ def _check_tunnels(lan: LanConnectivity, port: int = _VXLAN_PORT) -> Iterator[Fi
             message,
             where=target,
             details=details,
+            identity=[
+                f"the tunnel from {source} to {target} fails {protocol}"
+                for source, probe in sources.items()
+                for protocol, _ in probe.failed
+            ],
             hint=Fix(f"Allow UDP {port} between the nodes, in both directions.", Effect.HARMLESS),
             symptom_of=_AGENT_CAUSES,
             may_be_effect=True,

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, reword
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -180,6 +181,7 @@ def require_reachable_without_policy(attempt: WgetAttempt, server: str) -> None:
                 details=[f"http://{server}: {attempt.message}"],
                 hint=hint,
                 symptom_of=causes,
+                identity=[f"{message}: {attempt.message}"],
                 may_be_effect=True,
             )
         )
@@ -195,9 +197,8 @@ def check_probe_times_out(attempt: WgetAttempt, server: str, cni: Cni = Cni.CILI
     if attempt.reachability is Reachability.OTHER:
         message = "with the policy the probe fails, but not with a timeout: a drop is not proved"
         hint = "check DNS (D2.dns), and the wget of the inventory's image `netpol_probe`"
-        raise InconclusiveError(
-            Finding(message, details=[f"http://{server}: {attempt.message}"], hint=hint)
-        )
+        finding = Finding(message, details=[f"http://{server}: {attempt.message}"], hint=hint)
+        raise InconclusiveError(identify(finding, [attempt.message]))
     if attempt.reachability is Reachability.REACHED:
         details = [f"the probe still fetches http://{server}"]
         hint = Diagnose(
@@ -212,7 +213,7 @@ def check_probe_times_out(attempt: WgetAttempt, server: str, cni: Cni = Cni.CILI
             if cni is Cni.CILIUM
             else []
         )
-        return (Finding(observed, details=details, diagnose=[hint], fix=steps),)
+        return (identify(Finding(observed, details=details, diagnose=[hint], fix=steps)),)
     return ()
 
 
@@ -237,9 +238,8 @@ def require_policy_drop(flows: Flows, pod: ExecTarget) -> None:
             *flows.gaps,
         ]
         message = "the probe timed out, but Hubble shows no flow that the policy dropped"
-        raise InconclusiveError(
-            Finding(message, details=details, hint="check Hubble itself (D2.hubble)")
-        )
+        finding = Finding(message, details=details, hint="check Hubble itself (D2.hubble)")
+        raise InconclusiveError(identify(finding, [details[0], *flows.missing_nodes]))
 
 
 def _filter_by_destination(flows: Flows, pod: ExecTarget) -> list[Flow]:

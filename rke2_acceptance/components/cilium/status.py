@@ -25,8 +25,11 @@ from rke2_acceptance.cluster.queries.findings import (
     PermanentFinding,
     combine_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify, identify_pod
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.kube import kubectl as kube
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.cluster.queries.results import (
@@ -41,6 +44,7 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_count, sanitize
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
 from rke2_acceptance.components.pods.placement import check_node_names_registered
@@ -94,6 +98,7 @@ class CiliumStatusReport(JsonModel, frozen=True, rename="lower"):
     cilium_endpoints: dict[str, Any] | None = None
     collection_errors: list[Any] | None = None
     phase_count: dict[str, dict[str, int] | None] | None = None
+    pod_identities: dict[str, str] | None = None  # by name; the suite adds these
 
     @property
     def is_complete(self) -> bool:
@@ -183,7 +188,24 @@ class CiliumStatus(Observer):
             if not self.or_placeholder(partial(self._should_retry, result), False):
                 break
             result = yield Uncached(request)
-        return self._parse_report(result)
+        status = self._parse_report(result)
+        affected = {
+            component
+            for component, pod, problems in status.problems
+            if pod != component and (problems.errors or problems.warnings)
+        }
+        # The report does not name the node of a DaemonSet's pod, which identifies its successor.
+        identities: dict[str, str] = {}
+        for daemonset in sorted(affected & {AGENT_DAEMONSET, "cilium-envoy"}):
+            listing = yield objects.build_list_request(
+                cluster,
+                "/api/v1/namespaces/kube-system/pods",
+                label_selector=f"k8s-app={daemonset}",
+            )
+            with suppress(InconclusiveError):
+                pods = objects.parse_response(listing, parse_selected_pods).pods
+                identities |= {pod.name: identify_pod(pod) for pod in pods}
+        return structs.replace(status, pod_identities=identities or None)
 
     def _has_timed_out(self, result: Result) -> bool:
         """Return whether the `cilium status` command timed out."""
@@ -345,12 +367,17 @@ def describe_problems(
     if pod != component:
         # The status has already been quoted, and it does not name the pod's node.
         hint = Diagnose(f"kubectl -n kube-system describe pod {shlex.quote(sanitize(pod, 253))}")
-    return Finding(
+    name = (status.pod_identities or {}).get(pod, pod)
+    # Further lines of an error are the agent's own log.
+    faults = [mask_counters(text.partition("\n")[0].replace(pod, name)) for text in messages]
+    faults += [noun for count, noun in counts for _ in range(count)]
+    finding = Finding(
         message,
         details=map(excerpt, messages[:_MAX_DETAIL_LINES]),
         hint=hint,
         subjects=[Subject(kind, f"kube-system/{pod}")],
     )
+    return identify(finding, faults, summary=f"`cilium status` reports {name}")
 
 
 def check_cilium_deployments(
@@ -446,6 +473,7 @@ def _check_agent_count(
         yield Finding(
             message,
             details=details[:_MAX_DETAIL_LINES],
+            identity=[message, *details],
             hint=format_cilium_status_hint(cluster),
             symptom_of=[] if details else [Cause.CILIUM_AGENT],
             may_be_effect=True,

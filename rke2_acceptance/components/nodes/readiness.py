@@ -38,6 +38,7 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.host import clocks
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint, get_rke2_unit_name
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.model import parse_object, parse_unique_list
 from rke2_acceptance.cluster.queries.kube.nodes import (
@@ -57,6 +58,7 @@ from rke2_acceptance.cluster.queries.results import (
     get_read_interval,
 )
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_times, sanitize
 from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
 
@@ -252,7 +254,13 @@ class StableReadinessCheck:
             else []
         )
         if findings:
-            return [Finding(finding, details=[*finding.details, *flaps]) for finding in findings]
+            return [
+                identify(
+                    Finding(finding, details=[*finding.details, *flaps]),
+                    ["it is flapping"] if flaps else [],
+                )
+                for finding in findings
+            ]
         if self._is_ready_long_enough(
             heartbeat,
             *self._ready_periods.setdefault(name, (since, heartbeat.node_read_interval.end)),
@@ -266,6 +274,7 @@ class StableReadinessCheck:
                 where=name,
                 expected=expected,
                 details=flaps,
+                identity=[f"{name} is flapping" if flaps else f"{name} has just become Ready"],
                 hint=format_unit_hint(name, _RKE2_UNIT_GLOB),
             )
         ]
@@ -353,11 +362,15 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
             hint=network_hint,
         )
     elif state.status != "True":
-        detail = sanitize(f"{state.status}, {state.reason}: {state.message}", 2 * _MAX_TEXT_LENGTH)
+        condition = f"{state.status}, {state.reason}: {state.message}"
+        detail = sanitize(condition, 2 * _MAX_TEXT_LENGTH)
         is_runtime_fault = any(error in detail for error in _RUNTIME_ERRORS)
         hint = kubelet_hint if state.status == "Unknown" or is_runtime_fault else network_hint
         yield build_finding(
-            f"{name} is not Ready since {_format_time(state.since)}", details=[detail], hint=hint
+            f"{name} is not Ready since {_format_time(state.since)}",
+            details=[detail],
+            hint=hint,
+            identity=[f"{name} is not Ready: {mask_counters(condition)}"],
         )
     elif taint := next(
         (candidate for candidate in node.taints if candidate.key in NOT_READY_TAINTS), None
@@ -368,6 +381,11 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         yield build_finding(
             observed,
             details=[f"it reports Ready since {_format_time(state.since)}"],
+            identity=[
+                f"{name} has the taint {other.key}:{other.effect}"
+                for other in node.taints
+                if other.key in NOT_READY_TAINTS
+            ],
             hint=network_hint if taint.key == CILIUM_NOT_READY_TAINT else node_hint,
         )
     elif heartbeat.lease_renewed_at is None:
@@ -384,7 +402,7 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
                 f"it reports Ready; the Lease is {age:.0f} s old by the node's clock, limit "
                 f"{limits.lease_age:g} s"
             )
-            yield build_finding(observed, details=[detail])
+            yield identify(build_finding(observed, details=[detail]))
 
 
 def _list_inconclusive_reasons(heartbeats: Iterable[Heartbeat], limits: Limits) -> Iterator[str]:
@@ -405,6 +423,7 @@ def _list_inconclusive_reasons(heartbeats: Iterable[Heartbeat], limits: Limits) 
             )
             yield Finding(
                 observed,
+                identity=[f"the clock of {heartbeat.name} is behind its Lease"],
                 where=heartbeat.name,
                 hint=Diagnose(f"on {heartbeat.name}: chronyc tracking"),
             )
@@ -428,6 +447,7 @@ def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) ->
             f"{name} is not registered",
             where=name,
             details=details,
+            identity=[f"{name} is not registered"],
             hint=format_unit_hint(name, unit),
             may_be_effect=True,
             shows=FindingCode.NODE_NOT_READY,

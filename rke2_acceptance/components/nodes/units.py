@@ -91,6 +91,7 @@ def check_units_stay_up(
                 observed,
                 where=host,
                 details=details,
+                identity=[f"{host}: {observed}"],
                 hint=format_unit_hint(host, unit.name),
                 may_be_effect=True,
                 subjects=_list_subjects(unit, host, Kind.RKE2_RESTARTS),

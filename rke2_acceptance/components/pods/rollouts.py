@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Wait
+from rke2_acceptance.cluster.queries.identities import identify_pod
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet, DaemonSets
 from rke2_acceptance.cluster.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -34,11 +35,13 @@ class Rollout:
     Attributes:
         name: The chart's name under `versions:` in the inventory.
         versions: For each running version, the name of one pod that runs it.
+        pod_versions: The identity of each pod, with each version that it runs.
     """
 
     name: str
     daemonsets: tuple[DaemonSet, ...]
     versions: dict[str, str]
+    pod_versions: tuple[tuple[str, str], ...] = ()
 
 
 class Rollouts(Observer):
@@ -64,8 +67,8 @@ class Rollouts(Observer):
             self.observer_for(DaemonSets).all_daemonsets.subquery(),
             pods_query,
         )
-        versions = {
-            match[1]: pod.name
+        identities = {
+            (pod.name, match[1]): identify_pod(pod)
             for pod in pod_list.pods
             if not pod.finished
             for text in (
@@ -79,7 +82,9 @@ class Rollouts(Observer):
             for daemonset in daemonsets
             if daemonset.namespace == SYSTEM_NAMESPACE and daemonset.name.startswith(chart)
         )
-        return Rollout(chart, tuple(chart_daemonsets), versions)
+        versions = {version: name for name, version in identities}
+        pod_versions = tuple((pod, version) for (_, version), pod in identities.items())
+        return Rollout(chart, tuple(chart_daemonsets), versions, pod_versions)
 
 
 def check_rollout_complete(rollout: Rollout, cluster: Cluster) -> Findings:
@@ -106,12 +111,19 @@ def check_rollout_complete(rollout: Rollout, cluster: Cluster) -> Findings:
                 )
             )
     for version, pod in rollout.versions.items():
-        findings += check_version_matches_pin(f"pod {excerpt(pod)}", rollout.name, version, cluster)
+        pods = [name for name, running in rollout.pod_versions if running == version]
+        for text in check_version_matches_pin(
+            f"pod {excerpt(pod)}", rollout.name, version, cluster
+        ):
+            finding = Finding(text)
+            identity = tuple(f"{name} runs {version}, {finding.expected}" for name in pods)
+            findings.append(finding.copy_with(identity=identity))
     if len(rollout.versions) > 1 and not findings:
         return (
             build_finding(
                 f"{rollout.name} runs versions {' and '.join(rollout.versions)}",
                 expected="expected one version",
+                identity=[f"{pod} runs {version}" for pod, version in rollout.pod_versions],
             ),
         )
     return tuple(findings)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, add_subjects
+from rke2_acceptance.cluster.queries.identities import identify, identify_pod, identify_pod_state
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -280,9 +281,10 @@ def _check_one_ready_pod(
             for pod in node_pods
         ]
         hint = f"{_KUBECTL} get pods --field-selector spec.nodeName={node} -o wide"
-        yield Finding(
+        finding = Finding(
             observed, where=node, expected="expected one", details=details, hint=Diagnose(hint)
         )
+        yield identify(finding, map(identify_pod_state, node_pods))
     elif not node_pods[0].healthy:
         yield _build_not_ready_finding(component, node_pods[0])
 
@@ -305,6 +307,7 @@ def _build_not_ready_finding(component: str, pod: Pod) -> Finding:
         details=[detail],
         hint=Diagnose(hint),
         symptom_of=[Cause.GATEWAY_DOWN] if lacks_image else [],
+        identity=[f"{component}: {identify_pod(pod)} is {identify_pod_state(pod)}"],
         may_be_effect=True,
         subjects=[Subject(Kind.POD, str(pod))],
     ).copy_with(shows=Cause.POD_DOWN.on(component))
@@ -324,6 +327,7 @@ def _build_unknown_node_finding(component: str, pod: Pod) -> Finding:
         details=details,
         hint=Diagnose("kubectl get nodes"),
         where=sanitize(pod.node, _MAX_TEXT_LENGTH),
+        identity=[f"{observed}: pod {pod} is {identify_pod_state(pod)}"],
         may_be_effect=True,
         subjects=[Subject(Kind.POD, str(pod))],
     )

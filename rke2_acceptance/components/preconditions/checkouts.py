@@ -33,6 +33,7 @@ from rke2_acceptance.cluster.queries.host.partial_results import (
     list_unknown_reasons,
     parse_or_unknown,
 )
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import WORKSTATION
 from rke2_acceptance.cluster.queries.results import (
@@ -284,7 +285,7 @@ def _list_uncommitted_changes(
         message = "Git is set to skip some files, which may have changed"
         hint = Fix("update-index --no-assume-unchanged --no-skip-worktree FILE")
         raise InconclusiveError(
-            location.build_finding(message, hint, *truncate_detail_lines(paths))
+            identify(location.build_finding(message, hint, *truncate_detail_lines(paths)), paths)
         )
     return ()
 
@@ -365,9 +366,10 @@ def check_checkout_clean_and_reviewed(checkout: Checkout | NoCheckout | Unknown)
         )
     if not isinstance(checkout.changes, Unknown) and checkout.changes:
         message = "the checkout has uncommitted changes"
-        findings.append(
-            location.build_finding(message, "status", *truncate_detail_lines(checkout.changes))
+        finding = location.build_finding(
+            message, "status", *truncate_detail_lines(checkout.changes)
         )
+        findings.append(identify(finding, checkout.changes))
     return combine_findings(
         findings,
         list_unknown_reasons(

@@ -29,6 +29,7 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.host import clocks, units
 from rke2_acceptance.cluster.queries.host.files import is_file_missing
 from rke2_acceptance.cluster.queries.host.partial_results import parse_or_unknown
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.model import parse_object
 from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
@@ -298,7 +299,7 @@ def _check_vm_snapshot(
             if names
             else "it has no snapshots at all"
         )
-        return (finding(f"{vm} has no snapshot {snapshot_name}", details=[others]),)
+        return (identify(finding(f"{vm} has no snapshot {snapshot_name}", details=[others])),)
     if state := require_known(vm.detail).state:
         if server_start.directory_created is None:
             # Proxmox refuses a new snapshot while the VM is locked or the name is in use.

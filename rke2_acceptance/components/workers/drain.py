@@ -15,6 +15,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Fix,
     combine_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify, identify_pod, identify_pod_state
 from rke2_acceptance.cluster.queries.kube.workloads import Workload
 from rke2_acceptance.cluster.queries.query import Observer, Query, by_request, query
 from rke2_acceptance.cluster.queries.results import excerpt
@@ -94,13 +95,15 @@ def build_not_evicted_finding(pods: Sequence[Pod], node: Node) -> Finding:
         f"{sanitize(pods[0].name, _MAX_TEXT_LENGTH)}"
     )
     observed = f"{format_pod_names(pods)} did not leave {node.name}"
-    return Finding(
+    finding = Finding(
         observed,
         where=node.name,
         hint=hint,
         details=[terminating],
         subjects=[Subject(Kind.POD, str(pod)) for pod in pods],
     )
+    faults = (f"pod {pod} is {identify_pod_state(pod)}" for pod in pods)
+    return identify(finding, faults, summary="pods did not leave")
 
 
 def check_pods_have_controllers(pods: Iterable[Pod], node: Node) -> Findings:
@@ -108,15 +111,17 @@ def check_pods_have_controllers(pods: Iterable[Pod], node: Node) -> Findings:
 
     Without `--force`, `kubectl drain` refuses such pods and leaves the node cordoned.
     """
-    unmanaged = format_pod_names(
-        [pod for pod in list_evictable_pods(pods) if pod.controller is None]
-    )
+    unmanaged = [pod for pod in list_evictable_pods(pods) if pod.controller is None]
+    if not unmanaged:
+        return ()
     hint = Fix("find out who owns them and delete them: they would block the drain")
-    return (
-        (build_node_finding(node, f"runs pods without a controller: {unmanaged}", hint=hint),)
-        if unmanaged
-        else ()
-    )
+    return (_build_pods_finding(node, "runs pods without a controller", unmanaged, hint),)
+
+
+def _build_pods_finding(node: Node, problem: str, pods: Sequence[Pod], hint: str = "") -> Finding:
+    """Return a finding about a node that names some of the pods, and identifies all of them."""
+    finding = build_node_finding(node, f"{problem}: {format_pod_names(pods)}", hint=hint)
+    return identify(finding, map(identify_pod, pods), summary=problem)
 
 
 def check_node_emptied(
@@ -127,9 +132,7 @@ def check_node_emptied(
     if old := [pod for pod in current_pods if pod.uid in uids and not pod.finished]:
         findings.append(build_not_evicted_finding(old, node))
     if new := [pod for pod in list_evictable_pods(current_pods) if pod.uid not in uids]:
-        findings.append(
-            build_node_finding(node, f"received new pods during the drain: {format_pod_names(new)}")
-        )
+        findings.append(_build_pods_finding(node, "received new pods during the drain", new))
     return tuple(findings)
 
 
@@ -404,7 +407,8 @@ def check_drain_succeeded(
     )
     if failed and (unit.result != "exit-code" or not (blockers or timed_out)):
         raise InconclusiveError(Finding(summary, expected="not because of a pod"))
-    return (*blockers, summary)
+    # kubectl evicts pods in parallel, so its last line may be about any of those that are left.
+    return (*blockers, identify(summary) if blockers else summary)
 
 
 def _list_drain_blockers(
@@ -431,16 +435,21 @@ def _list_drain_blockers(
     hint = Diagnose("ask the owner of these pods how to allow their eviction: kubectl get pdb -A")
     for reason, pods in pods_by_reason.items():
         observed = f"a disruption budget blocks evictions from {node.name}"
-        yield Finding(
+        finding = Finding(
             observed, where=node.name, hint=hint, details=[reason, format_pod_names(pods)]
         )
+        yield identify(finding, (f"{identify_pod(pod)}: {reason}" for pod in pods))
     refusals = filter(None, map(_EVICTION_REFUSED_PATTERN.search, run.lines))
     for message in dict.fromkeys(
         match[0].removesuffix(", continuing command...") for match in refusals
     ):
         hint = Diagnose(f"kubectl get pods -A --field-selector spec.nodeName={node.name}")
         yield Finding(
-            "kubectl refuses to evict pods", where=node.name, details=[excerpt(message)], hint=hint
+            "kubectl refuses to evict pods",
+            where=node.name,
+            details=[excerpt(message)],
+            hint=hint,
+            identity=[f"{node.name}: {message}"],
         )
     if timed_out and (
         slow := [pod for pod in remaining_pods if (pod.namespace, pod.name) not in blocked]

@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.findings import (
     check_all,
     format_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify, identify_pod
 from rke2_acceptance.cluster.queries.kube.workloads import Budgets, Controllers, Workload
 from rke2_acceptance.cluster.queries.milestones import DRAINING
 from rke2_acceptance.cluster.queries.polling import Deadline
@@ -301,7 +302,7 @@ class WorkerDrain(WorkerDrill):
         registered = {heartbeat.name: heartbeat.node for heartbeat in heartbeats}
         details = [f"no node takes {format_pod_names(self._waiting_replicas)}"]
         return tuple(
-            Finding(finding, details=details)
+            identify(Finding(finding, details=details), map(identify_pod, self._waiting_replicas))
             for node in list_workload_nodes(self.context.cluster)
             if node is not self.target
             for finding in check_node_untainted(

@@ -19,6 +19,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Wait,
     format_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify, identify_pod_state
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.events import Events
 from rke2_acceptance.cluster.queries.kube.namespaces import Namespaces
@@ -37,6 +38,7 @@ from rke2_acceptance.cluster.queries.requests import (
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.drills.sandbox import manifests
 from rke2_acceptance.drills.sandbox.manifests import (
@@ -132,12 +134,22 @@ def _build_pod_finding(
         details: Further lines of detail.
     """
     explanation = Finding(explain_pod_state(pod, image))
-    return Finding(
+    details = [explanation.observed, *details]
+    finding = Finding(
         observed,
-        details=[explanation.observed, *details],
+        details=details,
         hint=explanation.hint,
         subjects=[Subject(Kind.POD, str(pod), is_temporary=True)] if pod else (),
     )
+    if pod is None:
+        return finding
+    state = identify_pod_state(pod)
+    if pod.reason in _IMAGE_PULL_ERRORS:
+        # The kubelet's messages alternate between the error and its back-off.
+        return identify(finding, [f"{state}, image {image}"])
+    # The scheduler may choose another node in each run.
+    reasons = "; ".join(details).removeprefix(f"on {excerpt(pod.node)}, ")
+    return identify(finding, [f"{state}, {mask_counters(reasons)}"])
 
 
 def explain_pod_state(pod: Pod | None, image: str) -> str:

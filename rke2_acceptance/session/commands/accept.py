@@ -11,7 +11,6 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import build_graph
 from rke2_acceptance.records.applylog.errors import EXIT_LOG_UNWRITABLE, LedgerError
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.legacy_text import has_omissions
 from rke2_acceptance.records.applylog.record import (
     ACCEPTED_FIELD,
     ACCEPTED_LINES_FIELD,
@@ -27,6 +26,7 @@ from rke2_acceptance.records.report.findings import summarize_findings
 from rke2_acceptance.records.report.pages.render import write_log_page
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import parsing
+from rke2_acceptance.session.fault_identities import is_comparable
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.state import CLUSTER, SIGNAL_HANDLER
@@ -97,20 +97,20 @@ def _parse_acceptance(value: str) -> tuple[str, str]:
 
 def _accept(run: Run, record: GateRecord, reason: str) -> Card:
     """Log the acceptance of a record, and return the card that shows what was accepted."""
-    acceptance = Acceptance(record.verdict, run.operator, reason, datetime.now(UTC))
+    acceptance = Acceptance(record.measured_verdict, run.operator, reason, datetime.now(UTC))
     fields = {ACCEPTED_FIELD: acceptance.to_json(), ACCEPTED_LINES_FIELD: [record.seq]}
     run.write_log(
         LineKind.DEVIATION, gate=record.gate, node=record.node, deviation=str(acceptance), **fields
     )
     headline, details = summarize_findings([record])
     unchecked = [to_single_line(str(text)) for text in list_or_empty(record.found.get("unchecked"))]
-    if record.verdict is Verdict.UNKNOWN or unchecked:
+    if record.measured_verdict is Verdict.UNKNOWN or unchecked:
         unchecked.append("The gate could not finish, so the rest of its claim was not checked.")
     else:
         unchecked.append(
             "If the gate ended at this failure, the rest of its claim was not checked."
         )
-    end = "fails again" if has_omissions(record.found) else "finds something else"
+    end = "finds something else" if is_comparable(record.found) else "fails again"
     rows = {
         "as of": [f"{record.started:%Y-%m-%d %H:%M}Z, line {record.seq} of the log"],
         "observed": details["observed"],

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.errors import LedgerError
-from rke2_acceptance.records.applylog.legacy_text import has_omissions, list_observations
 from rke2_acceptance.records.applylog.state import acceptances
 from rke2_acceptance.records.report.advice import make_command_formatter
+from rke2_acceptance.session.fault_identities import describe_change
 from rke2_acceptance.session.outcomes import decide_verdict
 from rke2_acceptance.session.records import serialize_failure
 
@@ -46,12 +46,10 @@ def _list_differences(run: RunState, attempt: GateAttempt, earlier: GateRecord) 
     verdict, _ = decide_verdict(attempt)
     if attempt.interrupted:
         yield "the gate was interrupted"
-    if verdict is not earlier.measured_verdict or list_observations(found) != list_observations(
-        earlier.found
-    ):
+    if verdict is not earlier.measured_verdict:
         yield "its findings have changed"
-    if has_omissions(found) or has_omissions(earlier.found):
-        yield "its findings are too long to be compared in full"
+    if change := describe_change(earlier.found, found):
+        yield change
     if acceptances.get_plan_digest(attempt.facts) != acceptances.get_plan_digest(earlier.facts):
         yield "it was given for a plan with another SHA-256"
     if attempt.facts.get(DIGEST_FACT) != earlier.facts.get(DIGEST_FACT):

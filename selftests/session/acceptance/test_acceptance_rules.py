@@ -66,14 +66,14 @@ class Site:
             attempt.acceptance = find_lasting_acceptance(self.run, attempt)
         return self.run.finish_gate(attempt).verdict
 
-    def accept(self, name):
+    def accept(self, name, reason="it was reviewed"):
         """Accept a gate, and return the reason for a refusal or an empty string."""
         try:
             records = list_records_to_accept(name, self.ledger.read(), self.run.graph)
         except AcceptanceRefusedError as refusal:
             return str(refusal)
         for record in records:
-            _accept(self.run, record, "it was reviewed")
+            _accept(self.run, record, reason)
         return ""
 
     def get_status(self, key):
@@ -186,8 +186,7 @@ def test_any_change_but_that_of_the_advice_ends_an_acceptance(site, findings, op
 @pytest.mark.parametrize(
     "findings",
     [
-        list(map(str, range(51))),
-        [Finding("wrong", details=map(str, range(51)))],
+        [Finding("wrong", identity=[join_abbreviated("abcdefg")])],
         [excerpt("long " * 200)],
         [join_abbreviated("abcdefg")],
         [format_first_names("abcdefg", 3)],
@@ -232,6 +231,28 @@ def test_a_plan_is_accepted_only_if_it_destroys_nothing_and_only_for_its_digest(
     assert site.measure("F0.plan", "wrong", facts={"plan": PLAN}) is Verdict.ACCEPTED
     other = PLAN | {"sha256": "b" * 64}
     assert site.measure("F0.plan", "wrong", facts={"plan": other}) is Verdict.FAIL
+
+
+def test_a_plan_that_release_0_7_has_checked_is_not_accepted(site):
+    """That release did not record whether the plan destroys something."""
+    site.measure("F0.plan", "wrong", facts={"plan": {"sha256": PLAN["sha256"]}})
+    assert "destroys nothing" in site.accept("F0.plan")
+
+
+def test_a_drill_is_not_accepted_while_an_undo_is_open(site):
+    site.measure("W-2", "wrong")
+    undo = GateRecord("W-2.undo", None, Verdict.FAIL, "it stays down", datetime.now(UTC), 0)
+    site.ledger.append(LineKind.GATE, identity="one", **undo.to_fields())
+    assert "has recovered" in site.accept("W-2")
+
+
+def test_accepting_again_corrects_the_reason(site):
+    site.measure("E.0", "wrong", error=InconclusiveError)
+    for reason in ("a typo", "the correction", "a later correction"):
+        assert not site.accept("E.0", reason)
+        assert site.get_status("E.0").record.acceptance.reason == reason
+        assert site.measure("E.0", "wrong", error=InconclusiveError) is Verdict.ACCEPTED
+        assert site.get_status("E.0").record.acceptance.reason == reason
 
 
 def test_a_drill_is_accepted_only_once_the_cluster_has_recovered(site):
@@ -316,7 +337,7 @@ def test_random_failures_acceptances_and_later_runs(tmp_path, seed):
         if rng.random() < 0.4:
             is_acceptable = get_gate(gate_id).acceptable
             is_allowed = gate_id in BEFORE_RESTORE if is_restore_due else is_acceptable
-            is_expected = is_allowed and bool(latest.get(gate_id)) and gate_id not in accepted
+            is_expected = is_allowed and bool(latest.get(gate_id))
             head = site.ledger.head
             assert bool(site.accept(gate_id)) != is_expected
             assert (site.ledger.head != head) == is_expected

@@ -14,8 +14,10 @@ from rke2_acceptance.cluster.queries.findings import (
     Level,
     format_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify_pod
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_times, sanitize
 
 if TYPE_CHECKING:
@@ -175,6 +177,7 @@ def _describe_error(pod: str, entry: LogEntry) -> Finding:
     return Finding(
         f"{pod} logged an error about the volume, and no success after it",
         details=[f"container {container} at {entry.at:%H:%M:%S}: {excerpt(entry.line.text)}"],
+        identity=[f"{container} in pod {pod} logged {mask_counters(entry.line.text)}"],
         hint=Diagnose(
             f"kubectl -n kube-system logs {shlex.quote(pod)} --all-containers --timestamps"
         ),
@@ -190,13 +193,18 @@ def require_no_lost_logs(before: PodList, after: PodList) -> None:
     if gone := [excerpt(pod.name) for pod in before.pods if pod.uid not in current_uids]:
         message = "pods of the CSI driver were replaced during the test, so their logs are lost"
         raise InconclusiveError(
-            Finding(message, details=gone, hint="select F2.bound to F2.e together")
+            Finding(
+                message,
+                details=gone,
+                hint="select F2.bound to F2.e together",
+                identity=[f"pod {name} was replaced" for name in gone],
+            )
         )
     initial_restarts = {
         (pod.uid, name): restarts for pod in before.pods for name, restarts in pod.restart_counts
     }
     lost = [
-        f"{excerpt(pod.name)}: {excerpt(name)} restarted {format_times(restarts)}"
+        (pod, name, restarts)
         for pod in after.pods
         for name, restarts in pod.restart_counts
         # A pod that was created during the test started with a restart count of zero.
@@ -205,7 +213,13 @@ def require_no_lost_logs(before: PodList, after: PodList) -> None:
     if lost:
         raise InconclusiveError(
             Finding(
-                "containers of the CSI driver lost logs", details=lost, hint=_DESCRIBE_PODS_HINT
+                "containers of the CSI driver lost logs",
+                details=[
+                    f"{excerpt(pod.name)}: {excerpt(name)} restarted {format_times(restarts)}"
+                    for pod, name, restarts in lost
+                ],
+                identity=[f"{name} in {identify_pod(pod)} lost logs" for pod, name, _ in lost],
+                hint=_DESCRIBE_PODS_HINT,
             )
         )
 

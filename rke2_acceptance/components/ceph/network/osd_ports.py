@@ -63,6 +63,7 @@ def check_osd_ports_forwarded(
             message,
             where=gateway.name,
             details=[f"ports {_PORTS_TEXT}, from {join_abbreviated(names)} to {network}"],
+            identity=[f"{message}, from {name} to {network}" for name in names],
             level=level,
             hint=repair if level is Level.FAIL else "",
         )

@@ -15,6 +15,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Level,
     combine_findings,
 )
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
 from rke2_acceptance.cluster.queries.requests import HostCommand, Result
 from rke2_acceptance.cluster.queries.results import (
@@ -344,11 +345,16 @@ def check_no_rp_filter_drops(
     if increase > 0:
         message = f"the reverse-path filter dropped {increase} packets during the pings"
         details = [f"{drops.idle_drops or 0} in an equally long period without pings"]
-        if any(
-            isinstance(ping, PingResult) and ping.received < ping.sent for *_, ping in drops.pings
-        ):
+        losses = [
+            f"{monitor} replied to {ping.received} of {ping.sent} pings from {node}"
+            for node, monitor, ping in drops.pings
+            if isinstance(ping, PingResult) and ping.received < ping.sent
+        ]
+        if losses:
             hint = Diagnose("check the return route on the Ceph side (F1.b)")
-            return (make_finding(message, expected="must be 0", details=details, hint=hint),)
+            finding = make_finding(message, expected="must be 0", details=details, hint=hint)
+            # The counter includes other traffic, whereas the pings show which paths are affected.
+            return (identify(finding, losses, summary="the reverse-path filter drops packets"),)
         details.append("every ping got a reply, so the drops are of other traffic")
         warnings.append(make_finding(message, details=details, level=Level.WARN))
     unknown = []

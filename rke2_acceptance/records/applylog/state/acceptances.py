@@ -33,6 +33,8 @@ class AcceptanceRefusedError(Exception):
 def list_records_to_accept(name: str, log: LogState, graph: TaskGraph) -> list[GateRecord]:
     """Return the failures of a gate such as `D.4`, or that of one node, such as `D.4[NODE]`.
 
+    If all of them are accepted already, they are returned, so that the reason can be corrected.
+
     Raises:
         AcceptanceRefusedError: There is none, or one of them cannot be accepted.
     """
@@ -44,6 +46,7 @@ def list_records_to_accept(name: str, log: LogState, graph: TaskGraph) -> list[G
     if not records:
         raise AcceptanceRefusedError("the log has no result of it that counts. Run the gate first.")
     failures = [record for record in records if not record.verdict.satisfies_dependents]
+    failures = failures or [record for record in records if record.acceptance]
     if not failures:
         verdicts = " and ".join(sorted({record.verdict for record in records}))
         raise AcceptanceRefusedError(f"it is {verdicts}, expected FAIL or UNKNOWN.")

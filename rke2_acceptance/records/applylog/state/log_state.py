@@ -300,7 +300,8 @@ class LogState:
         for records in (self.current.records, self.historical.records, self.latest_records):
             for key, record in records.items():
                 if record.seq in line_numbers:
-                    acceptance = Acceptance.from_json(line.fields[ACCEPTED_FIELD], record.verdict)
+                    verdict = record.measured_verdict
+                    acceptance = Acceptance.from_json(line.fields[ACCEPTED_FIELD], verdict)
                     records[key] = record.with_acceptance(acceptance)
 
     def _begin_run(self, line: LogLine) -> None:

@@ -96,7 +96,7 @@ def test_pods_reach_pods_services_and_the_world(
             f"kubectl delete namespace {' '.join(report.old_namespaces)}"
         )
     require_no_findings(connectivity.check_connectivity_passed(report))
-    skipped = sum(result.startswith("skipped") for result in summary["tests"].values())
+    skipped = len(report.skipped)
     record(
         "observed",
         f"`cilium connectivity test` ran {summary.get('tests run')} tests with "

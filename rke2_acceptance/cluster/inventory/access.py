@@ -37,11 +37,14 @@ class Reason(str):  # noqa: SLOT000
     """The text that says why something was left out, with the code that the suite acts on."""
 
     code: str
+    obstacle: str = ""
+    """What kept the run from checking the portion, if it has tried to."""
 
     def __new__(cls, text: str, code: str = "") -> Self:
         """Create a reason. Without a code, it keeps that of the text, or else has `OTHER`."""
         reason = super().__new__(cls, text)
         reason.code = str(code or (text.code if isinstance(text, Reason) else ReasonCode.OTHER))
+        reason.obstacle = text.obstacle if isinstance(text, Reason) else ""
         return reason
 
 
@@ -56,7 +59,9 @@ NOT_CHECKED: Final = "not checked, because "
 
 def not_checked_because(obstacle: str) -> Reason:
     """Return the reason for a portion that the run has tried to check in vain."""
-    return Reason(f"{NOT_CHECKED}{obstacle}", ReasonCode.NOT_CHECKED)
+    reason = Reason(f"{NOT_CHECKED}{obstacle}", ReasonCode.NOT_CHECKED)
+    reason.obstacle = obstacle
+    return reason
 
 
 @dataclass(frozen=True, slots=True)

@@ -233,6 +233,7 @@ class Finding(str):  # noqa: SLOT000
             or workload, and in what state. An acceptance compares these instead of the message,
             so they leave out ages and incidental counters, and abbreviate nothing.
         subjects: What to examine for its cause, the most specific subject first.
+        obstacle: Why its host cannot be queried, if other hosts can share that reason.
         unchecked: The inconclusive results that this failure has outranked. The suite sets this.
         since: When health runs first saw it without interruption. The suite sets this.
         waived: Whether a waiver turned it into a warning. The suite sets this.
@@ -262,6 +263,7 @@ class Finding(str):  # noqa: SLOT000
     shows: str = ""
     identity: tuple[str, ...] = ()
     subjects: tuple[Subject, ...] = ()
+    obstacle: str = ""
     unchecked: tuple[str, ...] = ()
     since: str = ""
     waived: bool = False

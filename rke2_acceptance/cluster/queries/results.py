@@ -263,6 +263,13 @@ def build_sudo_password_hint(account: str) -> Fix:
     )
 
 
+def _describe_obstacle(host: str, obstacle: str, hint: str, details: Sequence[str] = ()) -> Finding:
+    """Return the finding for something that keeps all privileged commands from running."""
+    observed = f"{host}: {obstacle}"
+    finding = Finding(observed, where=host, details=details, hint=hint, cause=observed)
+    return finding.copy_with(obstacle=obstacle)
+
+
 def require_executed(result: Result) -> CommandResult:
     """Return the result of a command if the command was started, whatever its exit status.
 
@@ -278,11 +285,10 @@ def require_executed(result: Result) -> CommandResult:
         host = result.request.host
         if is_sudo_password_required(result):
             hint = build_sudo_password_hint("the login user")
-            observed = f"{host}: sudo requires a password"
             # The command is left out, because it is only the first of many that were refused.
             details = [f"sudo reported {stderr_reason(result)}"]
             raise InconclusiveError(
-                Finding(observed, where=host, details=details, hint=hint, cause=observed)
+                _describe_obstacle(host, "sudo requires a password", hint, details)
             )
         detail = f"was not run; sudo reported {stderr_reason(result)}"
         raise _inconclusive_error(
@@ -294,9 +300,9 @@ def require_executed(result: Result) -> CommandResult:
         )
     if result.rc == 127 and _SUDO_NOT_INSTALLED.search(result.stderr_text):
         host = result.request.host
-        observed = f"{host}: sudo is not installed, and the login user is not root"
+        obstacle = "sudo is not installed, and the login user is not root"
         hint = Fix(f"install sudo on {host}, or log in as root", Effect.HARMLESS)
-        raise InconclusiveError(Finding(observed, where=host, hint=hint, cause=observed))
+        raise InconclusiveError(_describe_obstacle(host, obstacle, hint))
     if missing or result.rc in {126, 127}:
         detail = (
             f"could not be started (command missing, exit status {result.rc}): "

@@ -248,9 +248,9 @@ def select_pods(pod_list: PodList, component: Component) -> list[Pod]:
 def _build_no_pods_finding(component: Component) -> Finding:
     """Return the finding that a kube-system component has no pods."""
     observed = f"{component.name}: no pod in {SYSTEM_NAMESPACE} has the label {component.selector}"
-    # The workload may be missing too, or be in another namespace, so it cannot be described.
+    # The workload may be missing too, so it cannot be described.
     has_workload = any(subject.kind is Kind.WORKLOAD for subject in component.subjects)
-    hint = "kubectl get deployments,daemonsets -A" if has_workload else component.hint
+    hint = f"{_KUBECTL} get deployments,daemonsets" if has_workload else component.hint
     return Finding(
         observed,
         hint=Diagnose(hint),

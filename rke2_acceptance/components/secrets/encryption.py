@@ -59,6 +59,8 @@ STABLE_ROTATION_STAGES: Final = frozenset({"start", "reencrypt_finished"})
 """The stages in which no rotation is in progress: before the first, and after a complete one."""
 _HASH_MISMATCH: Final = "the servers' encryption hashes do not match"
 _ANNOTATIONS_DIFFER: Final = "the servers have different encryption configurations"
+_HASH_MISMATCH_CODE: Final = "encryption-hash-mismatch"
+_CONFIGS_DIFFER_CODE: Final = "encryption-configs-differ"
 _KEY_TYPES: Final = {"aescbc": "AES-CBC", "secretbox": "XSalsa20-POLY1305"}
 _STATUS_TEXT_PATTERN = re.compile(
     r"Encryption Status: (?P<status>Enabled|Disabled)\n"
@@ -270,8 +272,8 @@ def check_encryption_enabled(
     findings += (
         Finding(reason, hint=hint) for reason in _check_hash_annotations(encryption, cluster)
     )
-    if not per_server and any(finding.observed == _ANNOTATIONS_DIFFER for finding in findings):
-        findings = [finding for finding in findings if finding.observed != _HASH_MISMATCH]
+    if not per_server and any(finding.code == _CONFIGS_DIFFER_CODE for finding in findings):
+        findings = [finding for finding in findings if finding.code != _HASH_MISMATCH_CODE]
     return combine_findings(
         findings, list_unknown_reasons(*encryption.statuses.values(), encryption.registered)
     )
@@ -284,7 +286,7 @@ def _check_server_status(status: EncryptionStatus, provider: str) -> Iterator[st
         return
     if not status.hashes_match:
         details = [excerpt(status.hash_error)] if status.hash_error else []
-        yield Finding(_HASH_MISMATCH, details=details)
+        yield Finding(_HASH_MISMATCH, details=details, code=_HASH_MISMATCH_CODE)
     if status.stage not in STABLE_ROTATION_STAGES:
         expectation = "expected start or reencrypt_finished"
         yield Finding(f"rotation stage is {excerpt(status.stage)}", expected=expectation)
@@ -343,7 +345,9 @@ def _check_hash_annotations(encryption: ClusterEncryption, cluster: Cluster) -> 
             )
     if len({value for value in hashes.values() if value}) > 1:
         details = [f"{name} {excerpt(value or '')}" for name, value in hashes.items()]
-        yield Finding(_ANNOTATIONS_DIFFER, where=", ".join(hashes), details=details)
+        yield Finding(
+            _ANNOTATIONS_DIFFER, where=", ".join(hashes), details=details, code=_CONFIGS_DIFFER_CODE
+        )
 
 
 def get_encryption_defer_reason(applied: AppliedServers, cluster: Cluster) -> str:

@@ -126,13 +126,12 @@ def unify_unreachable(finding: Finding, cluster: Cluster) -> Finding:
 
 
 def share_cause_between_nodes(finding: Finding) -> Finding:
-    """Drop a cause that only repeats the node and the message of an UNKNOWN finding.
+    """Reduce an UNKNOWN finding to its obstacle, and drop the cause that names its node.
 
     The same obstacle on several nodes, such as sudo asking for a password, is then one problem.
     """
-    message = finding.observed.removeprefix(f"{finding.where}: ")
-    if finding.level is Level.UNKNOWN and finding.cause == f"{finding.where}: {message}":
-        return finding.copy_with(observed=message, cause="")
+    if finding.level is Level.UNKNOWN and finding.obstacle:
+        return finding.copy_with(observed=finding.obstacle, cause="")
     return finding
 
 

@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from rke2_acceptance.cluster.inventory.access import (
-    NOT_CHECKED,
     Reason,
     ReasonCode,
     not_checked_because,
@@ -169,7 +168,7 @@ class RollContext(Context):
             findings += registry.run_health_check(ctx, node)
             for portion, reason in ctx.facts.get(LEFT_OUT, {}).items():
                 if Reason(reason).code == ReasonCode.NOT_CHECKED:
-                    self.leave_unchecked(portion, reason.removeprefix(NOT_CHECKED))
+                    self.leave_unchecked(portion, reason.obstacle)
             if check_id == "H8":
                 consistency_facts = ctx.facts
         is_reported = any(finding.code == "H10.quorum" for finding in findings)

@@ -9,6 +9,7 @@ import msgspec
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.records.applylog.legacy_text import infer_explained_nodes
 from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
 
 EXPLANATIONS: Final = "explanations"
@@ -35,6 +36,8 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
         causes: The causes and ids that the findings about those objects have, the deepest first.
         is_about_tenant: Whether the failed object is outside the platform's namespaces.
         hosts: The nodes on which the failure occurs, and those at the other end of a connection.
+        failed_node: The node with which `chain` starts, if it starts with one.
+        server: The node whose etcd or API server is at the end of `chain`, if one is.
     """
 
     node: str
@@ -49,6 +52,8 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     causes: tuple[str, ...] = ()
     is_about_tenant: bool = False
     hosts: tuple[str, ...] = ()
+    failed_node: str = ""
+    server: str = ""
 
     @property
     def shared_suspect(self) -> str:
@@ -86,8 +91,16 @@ def get_explanations(records: Iterable[GateRecord]) -> list[Explanation]:
     for record in records:
         for row in list_or_empty(record.facts.get(EXPLANATIONS)):
             with suppress(msgspec.ValidationError):
-                explanations.append(msgspec.convert(row, Explanation))
+                explanations.append(_fill_in_nodes(msgspec.convert(row, Explanation)))
     return explanations
+
+
+def _fill_in_nodes(row: Explanation) -> Explanation:
+    """Return the explanation with the fields that earlier releases did not log."""
+    if row.failed_node or row.server or not row.chain:
+        return row
+    failed_node, server = infer_explained_nodes(row.chain[0], row.node)
+    return msgspec.structs.replace(row, failed_node=failed_node, server=server)
 
 
 def get_health_code(finding: Finding) -> str:

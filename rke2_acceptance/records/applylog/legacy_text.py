@@ -113,6 +113,13 @@ def has_omissions(found: Mapping[str, JSON]) -> bool:
     return is_cut or "more" in found or bool(re.search(r"…|\d more", text))
 
 
+def infer_explained_nodes(first: str, last: str) -> tuple[str, str]:
+    """Return an explanation's `failed_node` and `server`, from its labels in releases up to 0.8."""
+    node = re.fullmatch(r"node (.+)", first)
+    server = re.fullmatch(r"pod kube-system/(?:etcd|kube-apiserver)-(.+)", last)
+    return node[1] if node else "", server[1] if server else ""
+
+
 def infer_health_code(observed: str) -> str:
     """Return the code with which a roll of a release up to 0.7 began a health finding, or ""."""
     match = re.match(r"H\d+\.[\w-]+", observed)

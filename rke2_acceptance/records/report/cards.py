@@ -31,6 +31,7 @@ from rke2_acceptance.records.report.evidence_order import (
 from rke2_acceptance.records.report.explanations import explain_gate_rows
 from rke2_acceptance.records.report.findings import (
     HINT_LABELS,
+    SameElsewhereRow,
     format_finding_headline,
     get_record_findings,
     summarize_findings,
@@ -360,8 +361,11 @@ def _build_failure_card(
         rows["observed"].append(f"on {join_abbreviated(nodes)}")
     if problem.is_measured and nodes[1:] and headline.startswith(f"{nodes[0]}: "):
         headline = join_abbreviated(nodes) + headline.removeprefix(nodes[0])
-        same = f"the same on {join_abbreviated(nodes[1:])}"
-        rows["observed"] = [row for row in rows["observed"] if row != same]
+        rows["observed"] = [
+            row
+            for row in rows["observed"]
+            if not (isinstance(row, SameElsewhereRow) and row.hosts == nodes[1:])
+        ]
     time = last_passed_at[:16].removeprefix(f"{first.started:%Y-%m-%d}T").replace("T", " ")
     rows["since"] = ["; ".join(unique_nonempty([*rows["since"], time and f"last PASS {time}Z"]))]
     if findings[0].code == FindingCode.SIGN_OFF_REQUIRED:

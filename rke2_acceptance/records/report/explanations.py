@@ -34,7 +34,6 @@ _MAX_NAMES: Final = 3
 _MAX_OBJECTS: Final = 2
 _ENDING_LENGTH: Final = 75
 _WHITE_SPACE: Final = re.compile(r"\s|\\[nrt]")
-_SERVER_POD: Final = re.compile(r"pod kube-system/(?:etcd|kube-apiserver)-(.+)")
 _EFFECTS_OF_SHARED_ADDRESS: Final = frozenset(
     {"H10.unreachable", "H15.inventory", "H34.unreachable", "H37.address"}
 )
@@ -179,8 +178,7 @@ def _merge_server_pods(explanations: Sequence[Explanation]) -> list[Explanation]
     hosts = {row.node: row for row in explanations if not row.chain}
     better: dict[str, Explanation] = {}
     for pod in explanations:
-        match = _SERVER_POD.fullmatch(pod.node)
-        host = hosts.get(match[1]) if match else None
+        host = hosts.get(pod.server) if pod.server else None
         if host and (host.is_conclusive or (host.fix and not pod.is_conclusive)):
             better[pod.node] = host
         elif host and pod.is_conclusive:
@@ -190,8 +188,10 @@ def _merge_server_pods(explanations: Sequence[Explanation]) -> list[Explanation]
 
 def _prefer_objects(explanations: Sequence[Explanation]) -> list[Explanation]:
     """Drop a guess from a node's logs if the objects show why that node has failed."""
-    explained = {row.chain[0] for row in explanations if row.chain and (row.logged or row.suspect)}
-    return [row for row in explanations if row.is_conclusive or f"node {row.node}" not in explained]
+    explained = {
+        row.failed_node for row in explanations if row.failed_node and (row.logged or row.suspect)
+    }
+    return [row for row in explanations if row.is_conclusive or row.node not in explained]
 
 
 def _is_quoted_in(quote: str, text: str) -> bool:

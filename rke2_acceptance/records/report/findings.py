@@ -45,6 +45,18 @@ class OmittedRow(str):  # noqa: SLOT000
         return row
 
 
+class SameElsewhereRow(str):  # noqa: SLOT000
+    """The row that names the further hosts which have the same finding."""
+
+    hosts: list[str]
+
+    def __new__(cls, hosts: list[str]) -> Self:
+        """Return the row for these hosts."""
+        row = super().__new__(cls, f"the same on {join_abbreviated(hosts)}")
+        row.hosts = hosts
+        return row
+
+
 def get_record_findings(record: GateRecord) -> list[Finding]:
     """Return a record's findings, escaped for display. If it has none, its summary is the one."""
     entries = zip(list_finding_entries(record), get_finding_codes(record), strict=True)
@@ -125,7 +137,7 @@ def _merge_similar_findings(findings: Iterable[Finding]) -> dict[str, list[str]]
     details: dict[str, list[str]] = {}
     for first, *others in groups.values():
         hosts = unique_nonempty(other.where for other in others if other.where != first.where)
-        same_elsewhere = [f"the same on {join_abbreviated(hosts)}"] if hosts else []
+        same_elsewhere = [SameElsewhereRow(hosts)] if hosts else []
         details.setdefault(format_finding_headline(first), []).extend(
             [*filter(None, first.details), *same_elsewhere]
         )

@@ -26,10 +26,13 @@ if TYPE_CHECKING:
 _MAX_LINE_LENGTH: Final = 300
 
 
-def format_custom_check_error(error: BaseException, *, is_gate: bool = False) -> str:
+def format_custom_check_error(
+    error: BaseException, *, is_gate: bool = False, is_import: bool = False
+) -> str:
     """Return a finding with the error's message and location, redacted before truncation.
 
     For a gate, a comparison is split into the value that was observed and the one expected.
+    `is_import` says that the error occurred while a file was imported, and not in a test.
     """
     frames = [
         (frame, line)
@@ -40,7 +43,7 @@ def format_custom_check_error(error: BaseException, *, is_gate: bool = False) ->
     if frames:
         _register_secret_variables(*frames[-1])
     processes = subprocesses.find_processes(error)
-    message = subprocesses.hide_in_message(_describe_error(error), error)
+    message = subprocesses.hide_in_message(_describe_error(error, is_import=is_import), error)
     # The source code and pytest's "where" lines would show the arguments of a subprocess.
     shows_source = not processes and not any(
         subprocesses.starts_subprocess(frame) for frame, _ in frames[-1:]
@@ -90,7 +93,7 @@ def _register_secret_variables(frame: FrameType, line_number: int) -> None:
                 register_reply(f"{name}: {value!r}", is_secret=False)
 
 
-def _describe_error(error: BaseException) -> str:
+def _describe_error(error: BaseException, *, is_import: bool) -> str:
     """Return a message for the error that depends on its type."""
     if isinstance(error, pytest.PytestReturnNotNoneWarning):
         return "the test returned a value, which is ignored: use `assert` instead of `return`"
@@ -107,4 +110,5 @@ def _describe_error(error: BaseException) -> str:
         if path and " not found" not in str(reason):
             reason = f"it does not serve {path}; is that API or CRD installed?"
         return f"the Kubernetes API returned {vars(error)['status']}: {reason}"
-    return f"the test raised {type(error).__name__}: {error}"
+    description = f"{type(error).__name__}: {error}"
+    return description if is_import else f"the test raised {description}"

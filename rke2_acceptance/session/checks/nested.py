@@ -130,9 +130,8 @@ class _Collector:
         path = error.path if isinstance(error, ConftestImportFailure) else node.path
         if isinstance(error, ConftestImportFailure | pytest.Collector.CollectError):
             error = error.__cause__ or error
-        cause = Finding(format_custom_check_error(error))
-        observed = cause.observed.removeprefix("the test raised ")
-        self._add_problem(path, f"cannot be imported: {observed}", cause.details)
+        cause = Finding(format_custom_check_error(error, is_import=True))
+        self._add_problem(path, f"cannot be imported: {cause.observed}", cause.details)
         return []
 
     def _register(self, item: pytest.Item) -> None:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.milestones import GUARDING, LOCKING, RESET
 from rke2_acceptance.cluster.queries.requests import KUBERNETES, HostCommand
 from rke2_acceptance.common.messages.text import format_count, shorten
-from rke2_acceptance.drills.context import NO_UNDO
 from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.procedures.gates import build_graph
@@ -29,7 +28,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.commands.dry_run import PlanSection
 
 _UNDO_TIMER_PATTERN: Final = re.compile(r" --on-active=(?P<after>\d+)s ")
-_NO_UNDO_PREFIX: Final = f"{NO_UNDO}: "
 _NO_RETURN_LABEL: Final = "NO RETURN"
 _PLAIN_TITLES: Final = {
     RESET: "reset etcd to the snapshot, which loses all later writes",
@@ -154,8 +152,8 @@ def _summarize_section(cluster: Cluster, section: PlanSection) -> Iterator[_Row]
         yield _NO_RETURN_LABEL if is_final else label, text
         label = "then"
     for note, count in Counter(notes).items():
-        if note.text.startswith(_NO_UNDO_PREFIX):
-            yield "no undo", note.text.removeprefix(_NO_UNDO_PREFIX)
+        if note.no_undo_reason is not None:
+            yield "no undo", note.no_undo_reason
         elif note.outage:
             yield "expected", note.text if count == 1 else f"{note.text} ({count} times)"
     yield from undos
@@ -173,7 +171,7 @@ def _mark_irreversible_changes(section: PlanSection) -> Iterator[tuple[bool, Pla
     has_undo = True
     for entry in section.entries:
         if isinstance(entry, PlanNote):
-            has_undo = has_undo and not entry.text.startswith(_NO_UNDO_PREFIX)
+            has_undo = has_undo and entry.no_undo_reason is None
             continue
         is_detail = entry.only_if and not entry.is_undo and entry.change in unconditional_titles
         if entry.change and entry.change != LOCKING and not is_detail:

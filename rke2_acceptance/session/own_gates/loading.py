@@ -205,7 +205,7 @@ def pytest_make_collect_report(
     path = error.path if isinstance(error, ConftestImportFailure) else collector.path
     if isinstance(error, ConftestImportFailure | pytest.Collector.CollectError):
         error = error.__cause__ or error
-    cause = " ".join(format_custom_check_error(error).removeprefix("the test raised ").split())
+    cause = " ".join(format_custom_check_error(error, is_import=True).split())
     problem = f"the file cannot be imported ({cause}); correct it"
     collector.config.stash.setdefault(_LOAD_ERROR, DeclarationError(format_location(path), problem))
     return pytest.CollectReport(collector.id, "passed", None, [])

@@ -10,11 +10,13 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.argocd import check_installed_elsewhere
 from rke2_acceptance.components.preconditions.finding_helpers import require_ansible_started
+from rke2_acceptance.operations.health.policy import share_cause_between_nodes
 from rke2_acceptance.procedures.gates import GATES
 from rke2_acceptance.records.applylog.explanations import (
     CAUSES,
     EXPLANATIONS,
     Explanation,
+    get_explanations,
     serialize_explanations,
 )
 from rke2_acceptance.records.applylog.state.log_state import LogState
@@ -160,3 +162,19 @@ def test_argo_cd_is_misplaced_only_if_its_own_namespace_has_no_server(namespaces
     assert len(check_installed_elsewhere(argocd)) == count
     argocd.server_pods.side_effect = InconclusiveError("forbidden")
     assert not check_installed_elsewhere(argocd)
+
+
+def test_hosts_share_an_obstacle_whatever_the_words_of_their_findings():
+    findings = [
+        Finding(f"no sudo on {name}", where=name, cause=name, level=Level.UNKNOWN)
+        for name in ("cp1", "cp2")
+    ]
+    assert len(group_by_cause(map(share_cause_between_nodes, findings))) == 2
+    shared = [finding.copy_with(obstacle="no sudo") for finding in findings]
+    assert len(group_by_cause(map(share_cause_between_nodes, shared))) == 1
+
+
+def test_the_nodes_of_an_explanation_are_recovered_from_an_old_log():
+    old = Explanation("pod kube-system/etcd-cp2", chain=("node cp1", "pod kube-system/etcd-cp2"))
+    (row,) = get_explanations([record_finding("C.4", "is missing", explanations=[old])])
+    assert (row.failed_node, row.server) == ("cp1", "cp2")

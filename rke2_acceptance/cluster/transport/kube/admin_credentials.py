@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Diagnose
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import (
     build_sudo_password_hint,
@@ -141,7 +141,7 @@ def create_rke2_yaml_credential(
                 f"{to_printable_line(result.stderr_text)}"
             )
             raise TransportError(
-                observed,
+                Finding(observed).copy_with(obstacle=observed),
                 detail,
                 where=host,
                 hint=hint,

@@ -169,6 +169,8 @@ class ObjectExaminer:
             chain=_sanitize(labels),
             causes=_sanitize(cause for step in chain[::-1] for cause in step.causes[::-1]),
             is_about_tenant=self._is_about_tenant(finding),
+            failed_node=next((step.node for step in chain if step.label), ""),
+            server=end.host if end.is_server_pod else "",
             hosts=_sanitize(filter(None, (end.host, *mentioned))),
         )
 

@@ -139,7 +139,7 @@ def _list_observations(evidence: Evidence) -> Iterator[str]:
 
 def _describe_finding(finding: Finding) -> str:
     """Return what a rule has found, without its repair."""
-    return finding.headline.removeprefix(": ")
+    return finding.headline
 
 
 def _suspect_findings(findings: Sequence[Finding]) -> Suspicion:

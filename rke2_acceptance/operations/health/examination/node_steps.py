@@ -47,7 +47,10 @@ def is_network_pod(pod: PodSummary) -> bool:
 def examine_node(reader: ObjectReader, name: str) -> Step | None:
     """Return why a Node is gone, or what keeps it from being Ready although its kubelet reports."""
     step = Step(
-        f"node {name}", (f"H16.not-ready {name}", f"H16.condition {name}"), has_failed=False
+        f"node {name}",
+        (f"H16.not-ready {name}", f"H16.condition {name}"),
+        has_failed=False,
+        node=name,
     )
     node = reader.nodes.get(name)
     if node is None:
@@ -84,7 +87,7 @@ def examine_state(reader: ObjectReader, name: str) -> Step | None:
         return None
     finding = findings[0]
     causes = (finding.cause or finding.id,)
-    return Step(f"node {name}", causes, suspect=finding.observed, fix=finding.fix)
+    return Step(f"node {name}", causes, node=name, suspect=finding.observed, fix=finding.fix)
 
 
 def _list_cni_agents(reader: ObjectReader, node: str) -> list[PodSummary]:

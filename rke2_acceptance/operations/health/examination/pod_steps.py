@@ -96,6 +96,7 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
     if pod.ready and not (containers or pod.deletion_due):
         return None
     step = Step(f"pod {pod}", (workload_cause(pod.workload),), host=pod.node)
+    step.is_server_pod = pod.owner == "Node" and pod.name.startswith(("etcd-", "kube-apiserver-"))
     if not pod.node:
         _examine_scheduling(reader, pod, step)
         return step

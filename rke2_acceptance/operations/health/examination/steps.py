@@ -57,6 +57,8 @@ class Step:
         notes: What else was observed, and what could not be read.
         suspect: A cause that follows from its state, which outranks its quotes.
         fix: The repair for that cause.
+        node: Its name, if it is a node.
+        is_server_pod: Whether it is the static pod of etcd or of an API server.
         fallback_suspect: The cause to name if neither its quotes nor its leads show one.
         repair_note: What to know before any repair of it.
         measured: The preconditions of a disruptive repair that were measured to hold.
@@ -72,6 +74,8 @@ class Step:
     notes: list[str] = field(default_factory=list)
     suspect: str = ""
     fix: tuple[str, ...] = ()
+    node: str = ""
+    is_server_pod: bool = False
     fallback_suspect: str = ""
     repair_note: str = ""
     measured: set[Precondition] = field(default_factory=set)

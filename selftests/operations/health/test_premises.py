@@ -55,8 +55,6 @@ PROVEN_BY_THE_FINDING = {
     "H19.failed",
     "H19.loop",
     "cilium/lan.py",
-    "checks/cilium.py",
-    "examination/pod_steps.py",
     "preflight/comparisons.py",
 }
 """The repairs whose line or measurement itself shows what they assume."""

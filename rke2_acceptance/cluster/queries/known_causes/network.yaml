@@ -114,7 +114,7 @@ cilium-device:
   repair: Compare `devices` in Cilium's values with `ip -br addr` on the node. It must be a list of names that fit every node, and include that interface. If you list several, also set `nodePort.directRoutingDevice`.
   by_premise:
     packaged-cni: set the values in the HelmChartConfig rke2-cilium.
-    own-cni: change the values from which you installed it, and upgrade its Helm release.
+    own-cni: make the change in your values file, and upgrade Cilium's Helm release with it.
   effects: [changes-etcd]
   source: cozystack/cozystack#1985
 cilium-kernel:

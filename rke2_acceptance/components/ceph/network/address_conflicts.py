@@ -81,7 +81,7 @@ class ArpProbes(Observer):
             result = yield self._build_arping_request("busybox arping", address)
         if _is_arping_unusable(result):
             raise build_inconclusive_error(
-                result, "no usable arping", Fix("install the package iputils-arping or iputils")
+                result, "no usable arping", Fix("install iputils-arping or iputils")
             )
         if require_executed(result).rc not in {0, 1}:
             raise build_inconclusive_error(

@@ -114,7 +114,7 @@ def _parse_trace_result(result: Result, parse: Callable[[str], tuple[Hop, ...]])
     """Parse the hops from a trace, or raise `InconclusiveError` if the command failed."""
     if isinstance(result, CommandResult) and _is_tool_unusable(result):
         raise build_inconclusive_error(
-            result, "no usable traceroute or tracepath", Fix("install the package traceroute")
+            result, "no usable traceroute or tracepath", Fix("install traceroute")
         )
     return parse_stdout(require_success(result), parse)
 

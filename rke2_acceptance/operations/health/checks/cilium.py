@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.host.tcp import Ports
 from rke2_acceptance.cluster.queries.json_models import convert_json
 from rke2_acceptance.cluster.queries.kube import objects
@@ -19,7 +19,7 @@ from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.kube.workloads import DaemonSet
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, value_or_unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Effect, Premise
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import (
     OPERATOR_LOGS,
@@ -416,9 +416,18 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
             diagnose=(
                 "kubectl -n kube-system exec ds/cilium -c cilium-agent -- cilium-health status",
             ),
-            fix=declare_steps(
-                Effect.HARMLESS,
-                "allow the tunnel (UDP 8472 for VXLAN), ICMP and TCP 4240 between the nodes",
+            fix=(
+                Fix("Allow ICMP and TCP 4240 between the nodes.", Effect.HARMLESS),
+                Fix(
+                    "also allow the tunnel (by default UDP 8472, or 6081 with Geneve).",
+                    Effect.HARMLESS,
+                    premise=Premise.TUNNEL,
+                ),
+                Fix(
+                    "check that each node has a route to the other nodes' pod ranges.",
+                    Effect.HARMLESS,
+                    premise=Premise.NATIVE_ROUTING,
+                ),
             ),
             symptom_of=(node_cause(subject),),
             subjects=[Subject(Kind.NETWORK, subject)],

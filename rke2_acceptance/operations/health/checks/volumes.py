@@ -387,7 +387,10 @@ def _check_percent_free(
             f"the volume has {int(percent)} % of its {resource} free",
             level=Level.FAIL if percent < failure else Level.WARN,
             expected=f"expected at least {warning:g} %",
-            fix=("Delete data, or request more storage:", claim.kubectl("edit", "pvc")),
+            fix=(
+                "Delete data, or request more storage, in Git if the claim is there, or with:",
+                claim.kubectl("edit", "pvc"),
+            ),
             cause=f"claim {claim}",
         )
 

@@ -1,0 +1,289 @@
+"""The steps that can happen to a cluster and its log, and what must be true after them.
+
+A step is a tuple with the name of a method of `StateMachine` and its arguments, so a sequence that
+has failed can be pasted into a test.
+"""
+
+import html
+import io
+import pickle
+import random
+import re
+from contextlib import suppress
+from functools import cache
+
+import pytest
+
+from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.restore import OPEN_RESTORE, RESTORE_ID
+from rke2_acceptance.records.applylog.state import checkpoint
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report import advice, console, run_summary
+from rke2_acceptance.records.report.pages.render import RunHistory, render_log_page
+from selftests.advice.commands import Command, commands_in
+from selftests.advice.simulation import ALL_WORKERS, Session, World
+
+STEPS = 30
+MAX_ADVISED_COMMANDS = 80
+STARTS = ("new", "before F6", "after F6", "done", "running", "adopted", "without the runbook")
+DRILL_OUTCOMES = (None, "fails", "is refused", "meets an obstacle", "is killed", "is not undone")
+ADOPTIONS = (
+    "'--adopt=b,c,f6,e,d=Ada: the operations log'",
+    "'--adopt=b,c,e,d,d2=Ada: the operations log' '--adopt=f6=not done: Ada, no time'",
+    "'--adopt=c=not done: Ada, no time'",
+    "'--adopt=w=not done: Ada, no time'",
+    "'--adopt=w,g=Ada: the operations log'",
+)
+
+
+class StateMachine:
+    """Applies steps to a simulated cluster. Each run asserts that no forbidden drill starts."""
+
+    def __init__(self, world):
+        self.world = world
+
+    @property
+    def log(self):
+        return self.world.ledger.log
+
+    def get_advice(self):
+        return advice.get_advice(list_gate_statuses(self.log), self.log)
+
+    def run(self, arguments, outcomes=None):
+        """Run a command of the operator's own choice, which the suite may refuse."""
+        session = Session(self.world, Command.parse(arguments), outcomes)
+        with suppress(pytest.UsageError):
+            session.execute()
+        return session.run
+
+    def check(self, gate_id, outcome=None):
+        gate = get_gate(gate_id)
+        selection = f"--gate={gate_id}" if gate.verdict_reusable else f"-m {gate.phase.marker}"
+        self.run(selection, {gate_id: outcome})
+
+    def drill(self, gate_id, outcome=None):
+        is_restore_test = get_gate(gate_id).phase is Phase.F6
+        selection = "-m destructive" if is_restore_test else f"--gate={gate_id}"
+        self.run(f"{selection} --authorize=Grace", {gate_id: outcome})
+
+    def follow_advice(self):
+        step = self.get_advice()
+        for command in commands_in(step.step) if step else ():
+            Session(self.world, command).execute()
+
+    def accept(self):
+        for record in advice.list_open_problems(list_gate_statuses(self.log), self.log)[-1:]:
+            self.run(f"'--accept={record.gate}: it is known' --operator=Ada")
+
+    def adopt(self, arguments):
+        run = self.run(arguments)
+        if run and any(record.adopted for record in run.records):
+            # Only a later C.6 proves the outages that were adopted.
+            self.world.proven_drills.discard("C.6")
+
+    def add_worker(self):
+        self.world.worker_count = min(self.world.worker_count + 1, ALL_WORKERS)
+        self.check("C.2")
+
+    def join_workers_early(self):
+        self.world.has_workers |= not self.world.is_frozen
+        self.check("C.2")
+
+    def replace_server(self, index):
+        server = self.world.cluster.control_planes[index]
+        if not self.world.is_frozen:
+            self.world.rename_members([server])
+            self.world.created[server.name] = self.world.ledger.now
+            self.check("C.2")
+
+    def restore_by_hand(self):
+        self.world.rename_members(self.world.cluster.control_planes)
+        self.world.proven_drills.clear()
+        self.check("C.2")
+
+    def restore_with_gates(self):
+        ledger = self.world.ledger
+        ledger.begin_run()
+        for fields in ({OPEN_RESTORE: ledger.run}, {RESTORE_ID: ledger.run}, {OPEN_RESTORE: ""}):
+            ledger.append(LineKind.STEP, step="restore", **fields)
+        self.restore_by_hand()
+
+    def end_freeze(self):
+        """Recover the servers and clear the latch, as the lead does."""
+        self.world.is_frozen = False
+        self.run("'--clear-latch=Grace: the cluster has recovered'")
+
+    def save_checkpoint(self):
+        """Continue from a checkpoint, and drop old lines from now on, as a long log does."""
+        file = io.BytesIO()
+        checkpoint._DataPickler(file, checkpoint._PICKLE_PROTOCOL).dump(self.log)
+        file.seek(0)
+        self.world.ledger.log = checkpoint._DataUnpickler(file).load()
+        self.log.excerpt.max_recent_lines = 20
+
+    def assert_advice_leads_to_the_end(self):
+        """Run the printed commands on a healthy cluster, until there is none."""
+        if self.world.is_frozen:
+            assert "the lead" in self.get_advice().step, "a FREEZE does not lead to the lead"
+            self.end_freeze()
+        for _ in range(MAX_ADVISED_COMMANDS):
+            step = self.get_advice()
+            if step is None:
+                self._assert_open_gates_are_explained()
+                return
+            commands = commands_in(step.step)
+            if not commands:
+                is_for_lead = "the lead" in step.step and self.world.has_failed_restore_test
+                assert is_for_lead, f"there is no command in: {step.step}"
+                return
+            self._assert_command_succeeds(commands[0])
+        raise AssertionError(f"the advice never ends: {step.step}")
+
+    def _assert_command_succeeds(self, command):
+        session = Session(self.world, command)
+        if command.options.authorize and get_gate("F6-3") in command.gates:
+            assert not self.world.has_failed_reset, f"a retry of F6-3 is advised: {session}"
+        is_checking_undo = bool(self.log.open_undos)
+        try:
+            session.execute()
+        except pytest.UsageError as error:
+            raise AssertionError(f"the advice is refused: {session}: {error}") from None
+        # Any run checks what a killed drill has left, whatever becomes of its own gates.
+        for record in session.run.records if session.run and not is_checking_undo else ():
+            problem = f"{session}: {record.key} is {record.verdict}: {record.summary}"
+            assert record.verdict.satisfies_dependents, f"the advice does not pass: {problem}"
+        if command.options.adopt:
+            self.world.proven_drills.discard("C.6")
+        # The runbook performs the restore test as a whole, so F6-3 brings F6-2 with it.
+        repeated = set(session.repeated_drills) - {"F6-2"}
+        assert not repeated, f"the advice repeats a drill that has passed: {session}"
+
+    def _assert_open_gates_are_explained(self):
+        statuses = list_gate_statuses(self.log)
+        unexplained = [
+            status.key for status in statuses if not (status.counts_as_done or status.caveat)
+        ]
+        unexplained += (record.key for record in advice.list_open_problems(statuses, self.log))
+        assert not unexplained, f"nothing is advised, but gates are open: {unexplained[:5]}"
+
+    def assert_views_agree(self):
+        """Compare the console, `status`, `log dod` and the page, with and without a checkpoint."""
+        run = self.run("--gate=C.2")
+        ledger = self.world.ledger
+        self.save_checkpoint()
+        status, done = format_views(self.log, ledger.now)
+        whole = format_views(LogState.from_lines(ledger.lines), ledger.now)
+        assert (status, done) == whole, "the checkpoint changes a view"
+
+        past = RunHistory([], {}, None)
+        page = render_log_page("lab", self.log, past, at=ledger.now, head=ledger.lines[-1].head)
+        page = html.unescape(re.sub(r"<[^>]*>", "", page))
+        summary = run_summary.format_done_summary(compute_done_progress(self.log))
+        assert summary in done, "`log dod` counts other rows"
+        assert summary in page, "the page counts other rows"
+        is_complete = "\ncomplete: " in done
+        assert ("nothing remains" in status) <= is_complete, "only `status` says it is complete"
+        if advice.list_open_problems(list_gate_statuses(self.log), self.log):
+            assert not is_complete, "`log dod` is complete despite an open problem"
+        if step := self.get_advice():
+            assert step.step in status, "`status` has another next step"
+            assert step.step.replace("`", "") in page.replace("`", ""), "the page has another step"
+        card, *_ = run_summary.build_run_cards(
+            run.records, self.log, selected_count=len(run.selected), run_id=ledger.run
+        )
+        if not card.records:
+            closing = card.rows.get("next") or card.rows["status"]
+            assert closing[-1] in status, "the console has another next step"
+
+
+def format_views(log, now):
+    """Return the texts of `status` and of `log dod`."""
+    status = console.format_status_lines(log, now)
+    done = console.format_done_lines(compute_done_progress(log))
+    return "\n".join(status), "\n".join(done)
+
+
+@cache
+def _prepare(start):
+    """Return a pickled cluster on which the advice has been followed as far as this start."""
+    world = World(has_workers=start in {"running", "adopted", "without the runbook"})
+    if start == "without the runbook":
+        world.inventory = "examples/load-balancer.yaml"
+        world.worker_count = 2
+    machine = StateMachine(world)
+    machine.check("C.2")
+    last_drill = {"before F6": "C.6", "after F6": "F6-2R"}.get(start)
+    for _ in range(0 if start in {"new", "running"} else MAX_ADVISED_COMMANDS):
+        if last_drill in world.proven_drills or not machine.get_advice():
+            break
+        machine.follow_advice()
+    return pickle.dumps(world)
+
+
+def replay(start, steps):
+    """Return the state machine after these steps."""
+    machine = StateMachine(pickle.loads(_prepare(start)))
+    for name, *arguments in steps:
+        getattr(machine, name)(*arguments)
+    return machine
+
+
+def draw_sequence(seed):
+    """Return a start and its steps.
+
+    Each sequence leaves out some kinds of step. Otherwise nearly all would contain a restore, which
+    wipes out whatever the steps before it have led to.
+    """
+    generator = random.Random(seed)
+    choose = generator.choice
+    start = choose(STARTS)
+    last_phase = Phase.E if start in {"new", "before F6", "after F6"} else Phase.G
+    gates = [gate for gate in GATES if gate.phase.position <= last_phase.position]
+    checks = [gate.id for gate in gates if not gate.needs_authorization]
+    drills = [gate.id for gate in gates if gate.drill]
+    kinds = [
+        (3, lambda: ("check", choose(checks))),
+        (3, lambda: ("check", choose(checks), choose(["fails", "is inconclusive"]))),
+        (1, lambda: ("run", f"-m {choose(gates).phase.marker}")),
+        (1, lambda: ("run", f"--gate={choose(drills)} --authorize=Grace")),
+        (6, lambda: ("drill", choose(drills), choose(DRILL_OUTCOMES))),
+        (2, lambda: ("drill", choose(drills), "is refused")),
+        (1, lambda: ("drill", "F6-3", "fails")),
+        (1, lambda: ("end_freeze",)),
+        (2, lambda: ("accept",)),
+        (1, lambda: ("adopt", choose(ADOPTIONS))),
+        (1, lambda: ("add_worker",)),
+        (0.3, lambda: ("join_workers_early",)),
+        (2, lambda: ("replace_server", generator.randrange(3))),
+        (0.3, lambda: ("restore_by_hand",)),
+        (0.3, lambda: ("restore_with_gates",)),
+        (0.5, lambda: ("save_checkpoint",)),
+    ]
+    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 10)]
+    weights, functions = zip(*kinds, strict=True)
+    return start, [draw() for draw in generator.choices(functions, weights, k=STEPS)]
+
+
+def find_violation(start, steps, *, compares_views):
+    """Return the message of the first assertion that the sequence breaks, or an empty string."""
+    try:
+        machine = replay(start, steps)
+        if compares_views:
+            machine.assert_views_agree()
+        machine.assert_advice_leads_to_the_end()
+    except AssertionError as error:
+        return str(error)
+    return ""
+
+
+def shorten_sequence(steps, still_fails):
+    """Return the steps without those that the failure does not need."""
+    for size in (16, 8, 4, 2, 1, 1):
+        for index in reversed(range(0, len(steps), size)):
+            shorter = steps[:index] + steps[index + size :]
+            if still_fails(shorter):
+                steps = shorter
+    return steps

@@ -20,6 +20,7 @@ from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.liveness import RunLock
 from rke2_acceptance.records.applylog.record import (
     API_IDENTITY_PREFIX,
+    REFUSED_FACT,
     GateRecord,
     LineKind,
     is_same_cluster,
@@ -33,7 +34,7 @@ from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.gate_reads import prepare_fixtures
 from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
 from rke2_acceptance.session.log_holder import LogHolder
-from rke2_acceptance.session.order import attesting
+from rke2_acceptance.session.order import attesting, refused_drills
 from rke2_acceptance.session.order.prerequisites import describe_skipped_phases
 from rke2_acceptance.session.outcomes import decide_verdict
 from rke2_acceptance.session.records import Recorder, build_undo_record
@@ -255,6 +256,11 @@ class Run(RunState):
             Verdict.ATTESTED,
         }:
             self._report_changed_code(attempt)
+        if refused_drills.keeps_earlier_verdict(self, attempt):
+            attempt.facts[REFUSED_FACT] = True
+        else:
+            # A test cannot claim this for itself with `record`.
+            attempt.facts.pop(REFUSED_FACT, None)
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
         # A user's drill can be refused on one node after it has disrupted another.

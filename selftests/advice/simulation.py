@@ -31,7 +31,13 @@ from rke2_acceptance.records.applylog.state.log_state import LoggedCluster, LogS
 from rke2_acceptance.session import marks, plugin, startup, state
 from rke2_acceptance.session.commands import accept
 from rke2_acceptance.session.leftovers import unfinished_drills
-from rke2_acceptance.session.order import accepted_gates, admission, adopting, dependencies, selection
+from rke2_acceptance.session.order import (
+    accepted_gates,
+    admission,
+    adopting,
+    dependencies,
+    selection,
+)
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.run import Run
@@ -105,7 +111,6 @@ class World:
     has_latch: bool = False
     lock_holder: str = ""
     has_failed_restore_test: bool = False
-    has_failed_reset: bool = False
     proven_drills: set = field(default_factory=set)
     members: dict = field(default_factory=dict)
     created: dict = field(default_factory=dict)
@@ -256,7 +261,7 @@ class Item:
         self.stash = {marks.GATE: gate, marks.NODE: node}
 
     def get_closest_marker(self, name):
-        return name == "destructive" and self.stash[marks.GATE].phase is Phase.F6 or None
+        return (name == "destructive" and self.stash[marks.GATE].phase is Phase.F6) or None
 
     def getparent(self, _kind):
         return self.session
@@ -424,7 +429,6 @@ class Session:
             world.rename_members(world.cluster.control_planes)
             world.proven_drills.discard("F6-2R")
             world.is_frozen = bool(outcome)
-            world.has_failed_reset = bool(outcome)
         else:
             log_step("cause the fault", state="sending")
         if outcome == "is killed":

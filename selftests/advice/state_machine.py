@@ -128,6 +128,8 @@ class StateMachine:
         """Run the printed commands on a healthy cluster, until there is none."""
         if self.world.is_frozen:
             assert "the lead" in self.get_advice().step, "a FREEZE does not lead to the lead"
+            status, _ = format_views(self.log, self.world.ledger.now)
+            assert "--authorize" not in status, "a drill is advised during a FREEZE"
             self.end_freeze()
         for _ in range(MAX_ADVISED_COMMANDS):
             step = self.get_advice()
@@ -144,8 +146,6 @@ class StateMachine:
 
     def _assert_command_succeeds(self, command):
         session = Session(self.world, command)
-        if command.options.authorize and get_gate("F6-3") in command.gates:
-            assert not self.world.has_failed_reset, f"a retry of F6-3 is advised: {session}"
         is_checking_undo = bool(self.log.open_undos)
         try:
             session.execute()
@@ -186,11 +186,13 @@ class StateMachine:
         assert summary in page, "the page counts other rows"
         is_complete = "\ncomplete: " in done
         assert ("nothing remains" in status) <= is_complete, "only `status` says it is complete"
-        if advice.list_open_problems(list_gate_statuses(self.log), self.log):
+        if problems := advice.list_open_problems(list_gate_statuses(self.log), self.log):
             assert not is_complete, "`log dod` is complete despite an open problem"
         if step := self.get_advice():
             assert step.step in status, "`status` has another next step"
-            assert step.step.replace("`", "") in page.replace("`", ""), "the page has another step"
+            # While a problem is open, the page shows that problem's card instead.
+            expected = problems[0].gate.removesuffix(".undo") if problems else step.step
+            assert expected.replace("`", "") in page.replace("`", ""), "the page has another step"
         card, *_ = run_summary.build_run_cards(
             run.records, self.log, selected_count=len(run.selected), run_id=ledger.run
         )

@@ -10,6 +10,9 @@ from typing import Final
 LOCKING: Final = "take the lock"
 """The first step of every drill."""
 
+HEALTH_BEFORE: Final = "health before"
+"""The step whose state `failed` keeps a drill from starting on an unhealthy cluster."""
+
 BEGIN: Final = "begin"
 """The step that records which node a drill is going to disrupt."""
 

@@ -50,6 +50,8 @@ class Rules:
             restore by hand. None means the first step.
         worker_join_gate: The per-node gate whose PASS shows that a worker has joined.
         membership_gate: The gate whose PASS shows that every server has been a member of etcd.
+        server_health_gates: The read-only gates that check what every drill needs of the servers.
+        agent_health_gates: Those that check what the drain and the drills after it need of agents.
         restore_gate: The drill that restores etcd.
         drain_gate: The drill that drains a worker, which a later run may have to undo.
         object_edit_gate: The drill that edits an object, which a later run may have to revert.
@@ -73,6 +75,8 @@ class Rules:
     recheck_step: Step | None = None
     worker_join_gate: str | None = None
     membership_gate: str | None = None
+    server_health_gates: tuple[str, ...] = ()
+    agent_health_gates: tuple[str, ...] = ()
     restore_gate: str | None = None
     drain_gate: str | None = None
     object_edit_gate: str | None = None

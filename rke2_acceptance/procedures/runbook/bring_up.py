@@ -112,6 +112,8 @@ class _BringUpRules(Rules):
     recheck_step = Phase.B
     worker_join_gate = "D.1"
     membership_gate = "C.1"
+    server_health_gates = ("C.1", "C.2", "C.3", "C.4")
+    agent_health_gates = ("D2.nodes", "D2.agents")
     restore_gate = "F6-3"
     drain_gate = "W-1"
     object_edit_gate = "G.9"
@@ -142,7 +144,7 @@ class _BringUpRules(Rules):
         return has_workers and step.position <= Phase.D.position
 
     def can_still_run(self, gate: Gate, *, has_workers: bool) -> bool:
-        """Once workers have joined, allow C.6 and the drills from W on, and of F6 only F6-1R."""
+        """Once workers have joined, allow the drills of C and from W on, and of F6 only F6-1R."""
         if gate.is_declared and not (gate.drill and gate.phase is Phase.F6):
             return True
         if has_workers and gate.drill:

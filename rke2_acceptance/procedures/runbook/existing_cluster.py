@@ -18,6 +18,8 @@ class _ExistingClusterRules(Rules):
 
     checks_again_before_drills = True
     membership_gate = BRING_UP.rules.membership_gate
+    server_health_gates = BRING_UP.rules.server_health_gates
+    agent_health_gates = BRING_UP.rules.agent_health_gates
     drain_gate = BRING_UP.rules.drain_gate
 
 

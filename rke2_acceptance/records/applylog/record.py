@@ -25,6 +25,7 @@ API_ONLY_FIELD = "api_only"  # in the `run-start` line and the facts of a run wi
 API_IDENTITY_PREFIX = "api:"  # stands for the CA in the identity that such a run reads
 ACCEPTED_FIELD = "accepted"  # in an acceptance's `deviation` line, and in later `gate` lines
 ACCEPTED_LINES_FIELD = "accepted_lines"  # the numbers of the `gate` lines that the former accepts
+REFUSED_FACT = "earlier verdict stands"  # in the facts of a drill that was refused
 _LOGGED_VERDICTS = {
     verdict.value: verdict for verdict in Verdict if verdict is not Verdict.ACCEPTED
 }
@@ -211,6 +212,11 @@ class GateRecord:
     def is_api_only(self) -> bool:
         """Return whether its run had only a kubeconfig."""
         return self.facts.get(API_ONLY_FIELD) is True
+
+    @property
+    def is_refusal(self) -> bool:
+        """Return whether this drill was refused before any change, and keeps its earlier verdict."""
+        return self.facts.get(REFUSED_FACT) is True
 
     @property
     def key(self) -> str:

@@ -17,7 +17,6 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.holder import find_logged_difference
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.records.applylog.record import (
-    ACCEPTED_FIELD,
     API_ONLY_FIELD,
     GateRecord,
     LineKind,
@@ -25,16 +24,17 @@ from rke2_acceptance.records.applylog.record import (
 )
 from rke2_acceptance.records.applylog.state.ended_freeze import has_freeze_ended
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state.refusals import list_open_refusals
 from rke2_acceptance.records.applylog.state.restores import get_restore_step
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
-from rke2_acceptance.records.report import drill_advice
+from rke2_acceptance.records.report import drill_advice, reruns
 from rke2_acceptance.records.report.drill_advice import needs_escalation
 from rke2_acceptance.records.report.due_gates import DueRun, describe_attestations, list_due_runs
 from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.records.report.subcommands import join_command, use_subcommand
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Container, Iterable, Sequence
 
     from rke2_acceptance.procedures.gates import Gate
     from rke2_acceptance.procedures.model.gate import Step
@@ -173,7 +173,7 @@ class Advice:
 
 
 def list_open_problems(statuses: Sequence[GateStatus], log: LogState) -> list[GateRecord]:
-    """Return the open undos and the failing gates, most urgent first.
+    """Return the open undos, the failing gates and the refused drills, most urgent first.
 
     Undos come first, then gates about the cluster before the others, and FAIL before UNKNOWN.
     """
@@ -185,6 +185,7 @@ def list_open_problems(statuses: Sequence[GateStatus], log: LogState) -> list[Ga
         and status.key in log.current.records
         and (was_measured(status.record) or not status.gate.adoptable)
     ]
+    failing += list_open_refusals(log)
     failing.sort(
         key=lambda record: (not gates.is_about_cluster(record.gate), record.verdict != Verdict.FAIL)
     )
@@ -362,24 +363,18 @@ def _advise_on_failed_gates(statuses: Sequence[GateStatus], log: LogState) -> Ad
     failing = [record for record in list_open_problems(statuses, log) if _needs_rerun(record, log)]
     if not failing:
         return None
-    # A gate that depends on another failing gate would only be BLOCKED.
-    graph, has_workers = log.build_graph(), log.current.has_workers
-    blocking = {
-        record.gate
-        for record in failing
-        if graph.rules.can_block(graph.get_gate(record.gate).phase, has_workers=has_workers)
-    }
-    record = next(
-        record
-        for record in failing
-        if blocking.isdisjoint(graph.get_transitive_prerequisites(record.gate))
-    )
+    graph = log.build_graph()
+    if not (record := reruns.find_unblocked_failure(failing, statuses, log)):
+        return None
     gate = graph.get_gate(record.gate)
     if needs_escalation(gate, record, log):
-        return Advice(f"STOP: {record.key} is {record.verdict}; {CALL_LEAD_ADVICE}")
+        return _advise_calling_lead(f"STOP: {record.key} is {record.verdict}", gate, log)
     unattested = [record.gate] if needs_attestation(record) else []
-    selected = list(dict.fromkeys([gate, *_find_gates_with_same_cause(record, failing, log)]))
+    selected = list(dict.fromkeys([gate, *reruns.find_gates_with_same_cause(record, failing, log)]))
     selection = build_rerun_options(graph, selected, unattested)
+    if record.is_refusal:
+        selected = reruns.list_gates_to_rerun(record, graph)
+        selection = drill_advice.build_clearing_options(record, graph)
     repair = [] if was_interrupted(record) else [f"repair what {record.key} reports"]
     advice = Advice(
         make_command_formatter(log, for_gates=True)(*selection),
@@ -388,6 +383,15 @@ def _advise_on_failed_gates(statuses: Sequence[GateStatus], log: LogState) -> Ad
         [other.id for other in selected],
     )
     return _adjust_if_blocked(advice, record.key, log)
+
+
+def _advise_calling_lead(problem: str, gate: Gate, log: LogState) -> Advice:
+    """Return the advice to call the lead. It never has a command that retries the restore test."""
+    step = f"{problem}; {CALL_LEAD_ADVICE}"
+    if gate.phase in log.rules.whole_steps:
+        return Advice(step)
+    format_command = make_command_formatter(log, for_gates=True)
+    return Advice(f"{step} with `{format_command(f'--gate={gate.id}', '--authorize=NAME')}`")
 
 
 def _needs_rerun(record: GateRecord, log: LogState) -> bool:
@@ -461,16 +465,19 @@ def _advise_on_killed_drills(statuses: Sequence[GateStatus], log: LogState) -> A
     """Return advice for a drill that is due again because its latest attempt was killed."""
     for status in statuses:
         if status.gate.drill and log.current.find_unfinished_attempt(status.gate.id):
-            return Advice(
-                f"the latest attempt at {status.gate.id} did not finish; {CALL_LEAD_ADVICE}"
-            )
+            problem = f"the latest attempt at {status.gate.id} did not finish"
+            return _advise_calling_lead(problem, status.gate, log)
     return None
 
 
 def _adjust_if_blocked(advice: Advice, key: str, log: LogState) -> Advice:
     """Return the advice, or the way past the obstacle if the last attempt at it was BLOCKED."""
     record = log.latest_records.get(key)
-    if record is None or record.verdict is not Verdict.BLOCKED or _has_changed_since(record, log):
+    if (
+        record is None
+        or record.verdict is not Verdict.BLOCKED
+        or reruns.has_changed_since(record, log)
+    ):
         return advice
     finding = get_record_findings(record)[0]
     steps = add_target_options(
@@ -480,18 +487,6 @@ def _adjust_if_blocked(advice: Advice, key: str, log: LogState) -> Advice:
         return Advice(steps[-1], steps[:-1])
     obstacle = f"resolve what blocked {key}: {format_finding_headline(finding)}"
     return replace(advice, preparation=[obstacle, *steps])
-
-
-def _has_changed_since(record: GateRecord, log: LogState) -> bool:
-    """Return whether a later run gave or accepted a verdict, or removed the latch or the lock."""
-    verdicts = [
-        (latest.seq or 0, latest.run)
-        for latest in log.latest_records.values()
-        if latest.verdict.supersedes_earlier
-    ]
-    verdicts += ((line.seq, line.run) for line in log.lines if ACCEPTED_FIELD in line.fields)
-    unlocked = [(line.seq, line.run) for line in log.lines if line.kind is LineKind.LATCH]
-    return any(seq > (record.seq or 0) and run != record.run for seq, run in verdicts + unlocked)
 
 
 def needs_attestation(record: GateRecord) -> bool:
@@ -511,18 +506,6 @@ def build_rerun_options(
     if len(failed_gates) > 5 and len({gate.phase for gate in failed_gates}) == 1:
         return ["-m", f"{failed_gates[0].phase.marker} and not drill"]
     return build_selection_options(graph, failed_gates, entire_phase=False, unattested=unattested)
-
-
-def _find_gates_with_same_cause(
-    record: GateRecord, failed_records: Iterable[GateRecord], log: LogState
-) -> Iterator[Gate]:
-    """Yield the repeatable gates of the record's phase that failed for the same cause."""
-    cause, phase = get_record_findings(record)[0].cause, gates.get_gate(record.gate).phase
-    for other in failed_records if cause else ():
-        gate = gates.get_gate(other.gate)
-        repeatable = gate.verdict_reusable and not needs_escalation(gate, other, log)
-        if repeatable and gate.phase is phase and get_record_findings(other)[0].cause == cause:
-            yield gate
 
 
 def build_selection_options(

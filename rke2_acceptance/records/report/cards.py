@@ -429,6 +429,8 @@ def _format_rerun_advice(
         gate = gates.find_gate(record.gate)
         if gate and drill_advice.needs_escalation(gate, record, log):
             return advice.CALL_LEAD_ADVICE
+    if refusal := next((record for record in records if record.is_refusal), None):
+        return format_command(*drill_advice.build_clearing_options(refusal, graph))
     return format_command(*advice.build_rerun_options(graph, runbook_gates))
 
 

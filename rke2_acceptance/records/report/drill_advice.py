@@ -8,11 +8,13 @@ from rke2_acceptance.cluster.queries.milestones import LOCKING
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.state.drills import SENDING, UNDO_SUFFIX, LeftoverLocks
 from rke2_acceptance.records.applylog.state.ended_freeze import has_freeze_ended
+from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.procedures.model.gate import Gate
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
@@ -24,7 +26,7 @@ def needs_escalation(gate: Gate, record: GateRecord, log: LogState) -> bool:
     if has_freeze_ended(record):
         return False
     if gate.needs_authorization and not gate.is_declared:
-        return not _has_only_taken_lock(record, log)
+        return not (record.is_refusal or _has_only_taken_lock(record, log))
     return gate.attested_with_drill and record.verdict is Verdict.FAIL
 
 
@@ -44,6 +46,11 @@ def describe_repair(record: GateRecord) -> str:
     if has_freeze_ended(record):
         return f"find out why {record.key} did not pass; the lead decides when it is done again"
     return f"repair what {record.key} reports"
+
+
+def build_clearing_options(refusal: GateRecord, graph: TaskGraph) -> list[str]:
+    """Return the options of the read-only run that checks what a refused drill has found."""
+    return [f"--gate={','.join(gate.id for gate in list_clearing_gates(refusal, graph))}"]
 
 
 def list_due_undos(log: LogState) -> list[GateRecord]:

@@ -107,6 +107,7 @@ GATES: tuple[Gate, ...] = (
         phase=Phase.C,
         title="VIP failover: the VIP moves to the best healthy peer and comes back",
         section=f"{_SECTION}, VIP failover test",
+        runs_with_workers=True,
         stop=_STOP_C,
         drill=True,
         impact="moves the VIP, with a short API outage",

@@ -16,6 +16,7 @@ from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTES, StatusEvaluator
 from rke2_acceptance.records.applylog.state.log_view import LogView
 from rke2_acceptance.records.applylog.state.newly_applicable import is_newly_applicable
+from rke2_acceptance.records.applylog.state.refusals import list_open_refusals
 from rke2_acceptance.records.applylog.state.restores import LoggedRestore
 
 
@@ -55,7 +56,7 @@ class GateEvidence:
         """Return whether the gate never ran, was only adopted, or did not pass."""
         if self.record is None or self.record.adopted:
             return True
-        return not self.record.measured_verdict.satisfies_dependents
+        return not (self.record.measured_verdict.satisfies_dependents or self.record.is_refusal)
 
     @property
     def shows_note(self) -> bool:
@@ -165,6 +166,10 @@ def compute_done_progress(log: LogView) -> DoneProgress:
         proof for proof in unsatisfied if proof.has_failed and proof.key in log.current.records
     ]
     open_problems = [GateEvidence(record.key, record) for record in log.open_undos]
+    open_problems += (
+        GateEvidence(record.key, record, note="the drill was refused and changed nothing")
+        for record in list_open_refusals(log)
+    )
     unsatisfied += open_problems
     started = {record.gate for record in log.historical.records.values()}
     begun_phases = {gate.phase for gate in graph.gates if gate.id in started}

@@ -49,6 +49,7 @@ class ValidRecords:
         self.plan_digests: dict[str, str] = {}  # by gate, the SHA-256 of the plan that it is about
         # By a gate's id, and by its key for each host, the line of its latest change.
         self.change_seqs: dict[str, int] = {}
+        self._previous_change_seqs: dict[str, int] = {}
         # By key, the faults that nobody can accept, until a complete measurement lacks them.
         self.hazards: dict[str, list[str]] = {}
         self._reset_cluster_state()
@@ -62,6 +63,7 @@ class ValidRecords:
         self.has_workers = False  # whether workers were registered at the last check
         self.restore_line: LogLine | None = None  # the reset of the last restore
         self.manual_restore_line: LogLine | None = None  # where the last manual one was detected
+        self.refusals: dict[str, GateRecord] = {}  # by key, those after the drill's last verdict
         # By drill and run, the first step of each attempt that has no verdict.
         self._open_attempts: dict[str, dict[str | None, LogLine]] = {}
         self._members = MemberHistory()
@@ -78,6 +80,13 @@ class ValidRecords:
         return {
             key: record for key, record in self.records.items() if _is_cluster_independent(record)
         }
+
+    def has_pass_or_attestation(self, key: str) -> bool:
+        """Return whether the gate's valid record is a PASS, an attestation or an adoption."""
+        record = self.records.get(key)
+        if record is None:
+            return False
+        return record.verdict in {Verdict.PASS, Verdict.ATTESTED} or _is_adopted_as_not_done(record)
 
     def find_unfinished_attempt(self, gate_id: str) -> LogLine | None:
         """Return where the drill was started after its latest verdict without getting a new one."""
@@ -102,8 +111,9 @@ class ValidRecords:
             attempts.setdefault(line.run, line)
         elif line.kind is LineKind.STEP and line.fields.get("state") == "sending":
             gate_id = str(line.fields.get("gate"))
-            self.change_seqs[gate_id] = line.seq
-            self.change_seqs[f"{gate_id}[{line.fields.get('host')}]"] = line.seq
+            for key in (gate_id, f"{gate_id}[{line.fields.get('host')}]"):
+                self._previous_change_seqs[key] = self.change_seqs.get(key, 0)
+                self.change_seqs[key] = line.seq
         elif line.kind is LineKind.LATCH and line.fields.get("voids") is True:
             # The gate has just found a problem. If the run is killed, its verdict is never logged.
             gate, identity = line.fields.get("gate"), line.fields.get("identity")
@@ -176,6 +186,9 @@ class ValidRecords:
     def _add_record(self, record: GateRecord) -> None:
         """Store a gate result as the current one, unless it does not count for this cluster."""
         self._open_attempts.get(record.gate, {}).pop(record.run, None)
+        if record.is_refusal and self.has_pass_or_attestation(record.key):
+            self._add_refusal(record)
+            return
         if not record.verdict.supersedes_earlier or record.identity not in {None, self.identity}:
             return
         # A record from an unidentified cluster may fail a gate, but may not satisfy one.
@@ -188,6 +201,8 @@ class ValidRecords:
             return
         self._open_attempts.pop(record.gate, None)
         self.invalidated.pop(record.key, None)
+        if was_measured(record):
+            self.refusals.pop(record.key, None)
         self.records[record.key] = record
         self._track_hazards(record)
         self.applied_servers |= parse_name_set(record.facts.get("applied"))
@@ -201,6 +216,14 @@ class ValidRecords:
                 self.plan_digests[record.gate] = match[0]
         elif plan_gate := rules.attested_plans.get(record.gate):
             self.plan_digests[record.gate] = self.plan_digests.get(plan_gate, "")
+
+    def _add_refusal(self, record: GateRecord) -> None:
+        """Store a refused drill's findings beside its earlier verdict, which stays valid."""
+        if not gates.is_built_in(record.gate):
+            # The start of a user's test counts as a change, until it turns out to have made none.
+            self.change_seqs[record.key] = self._previous_change_seqs.get(record.key, 0)
+        if record.verdict.supersedes_earlier:
+            self.refusals[record.key] = record
 
     def _track_hazards(self, record: GateRecord) -> None:
         """Remember the record's hazards, so that a later inconclusive result cannot hide them."""

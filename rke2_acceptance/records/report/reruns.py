@@ -1,0 +1,88 @@
+"""Chooses which of the failing gates to run again first."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, LineKind
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
+from rke2_acceptance.records.report.drill_advice import needs_escalation
+from rke2_acceptance.records.report.findings import get_record_findings
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from rke2_acceptance.procedures.model.gate import Gate
+    from rke2_acceptance.procedures.model.procedure import TaskGraph
+    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
+    from rke2_acceptance.records.applylog.state.log_state import LogState
+
+
+def list_gates_to_rerun(record: GateRecord, graph: TaskGraph) -> list[Gate]:
+    """Return the failing gate itself, or the read-only gates that clear a drill's refusal."""
+    if record.is_refusal:
+        return list_clearing_gates(record, graph)
+    return [graph.get_gate(record.gate)]
+
+
+def find_unblocked_failure(
+    failing: Sequence[GateRecord], statuses: Sequence[GateStatus], log: LogState
+) -> GateRecord | None:
+    """Return the first failure whose re-run would not be BLOCKED, or None if there is none."""
+    graph = log.build_graph()
+    evaluator = StatusEvaluator(log, graph)
+    failing_ids = {
+        record.gate
+        for record in failing
+        if not record.is_refusal and evaluator.can_block(graph.get_gate(record.gate))
+    }
+    # The failing gate was admitted once, so it does not wait for a gate that has never run.
+    records = (*log.current.records.values(), *log.current.invalidated.values())
+    due_again_ids = {record.gate for record in records}.intersection(
+        status.gate.id
+        for status in statuses
+        if not (status.is_satisfied or status.counts_as_done or status.misses_new_nodes)
+        and status.gate.verdict_reusable
+        and evaluator.can_block(status.gate)
+    )
+    for record in failing:
+        selected = list_gates_to_rerun(record, graph)
+        if not any(
+            not failing_ids.isdisjoint(graph.get_transitive_prerequisites(gate.id))
+            or any(other.id in due_again_ids for other in graph.list_prerequisites(gate))
+            for gate in selected
+        ):
+            return record
+    return None
+
+
+def find_gates_with_same_cause(
+    record: GateRecord, failed_records: Iterable[GateRecord], log: LogState
+) -> Iterator[Gate]:
+    """Yield the repeatable gates of the record's phase that failed for the same cause."""
+    cause, phase = get_record_findings(record)[0].cause, gates.get_gate(record.gate).phase
+    for other in failed_records if cause else ():
+        gate = gates.get_gate(other.gate)
+        repeatable = gate.verdict_reusable and not needs_escalation(gate, other, log)
+        if (
+            repeatable
+            and not other.is_refusal
+            and gate.phase is phase
+            and get_record_findings(other)[0].cause == cause
+        ):
+            yield gate
+
+
+def has_changed_since(record: GateRecord, log: LogState) -> bool:
+    """Return whether a later run gave or accepted a verdict, or removed the latch or the lock."""
+    verdicts = [
+        (latest.seq or 0, latest.run)
+        for latest in log.latest_records.values()
+        if latest.verdict.supersedes_earlier
+    ]
+    verdicts += ((line.seq, line.run) for line in log.lines if ACCEPTED_FIELD in line.fields)
+    unlocked = [(line.seq, line.run) for line in log.lines if line.kind is LineKind.LATCH]
+    return any(seq > (record.seq or 0) and run != record.run for seq, run in verdicts + unlocked)

@@ -215,7 +215,7 @@ class GateRecord:
 
     @property
     def is_refusal(self) -> bool:
-        """Return whether this drill was refused before any change, and keeps its earlier verdict."""
+        """Return whether this drill was refused, and keeps its earlier verdict."""
         return self.facts.get(REFUSED_FACT) is True
 
     @property

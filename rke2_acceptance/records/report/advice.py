@@ -531,6 +531,10 @@ def build_selection_options(
     whole_marker = graph.rules.whole_steps.get(phase)
     if whole_marker and graph.rules.restore_gate in ids:
         return ["-m", whole_marker, "--authorize=NAME"]
+    if whole_marker:
+        earlier = (other for gate in open_gates for other in graph.list_prerequisites(gate))
+        same_run_ids = [other.id for other in earlier if not other.verdict_reusable]
+        ids = list(dict.fromkeys([*same_run_ids, *ids]))
     if len(authorized) == len(open_gates) or whole_marker:
         return [f"--gate={','.join(ids)}", *(["--authorize=NAME"] if authorized else [])]
     attested = [

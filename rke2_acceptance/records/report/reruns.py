@@ -44,9 +44,7 @@ def find_unblocked_failure(
     due_again_ids = {record.gate for record in records}.intersection(
         status.gate.id
         for status in statuses
-        if not (status.is_satisfied or status.counts_as_done or status.misses_new_nodes)
-        and status.gate.verdict_reusable
-        and evaluator.can_block(status.gate)
+        if _holds_back_dependents(status) and evaluator.can_block(status.gate)
     )
     for record in failing:
         selected = list_gates_to_rerun(record, graph)
@@ -57,6 +55,14 @@ def find_unblocked_failure(
         ):
             return record
     return None
+
+
+def _holds_back_dependents(status: GateStatus) -> bool:
+    """Return whether a gate that waits for this one needs an earlier run to be admitted."""
+    if status.is_satisfied or status.misses_new_nodes or not status.gate.verdict_reusable:
+        return False
+    # A run repeats by itself the prerequisites that only the restore test has made stale.
+    return bool(status.failed_prerequisite) or not status.counts_as_done
 
 
 def find_gates_with_same_cause(

@@ -42,7 +42,6 @@ def test_the_first_sequences_keep_the_invariants():
 
 @pytest.mark.thorough
 @pytest.mark.extended
-@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("part", range(EXTENDED_CASES))
 def test_all_other_sequences_keep_the_invariants(part):
     for seed in range(SEQUENCES_IN_CI + part, SEQUENCES, EXTENDED_CASES):

@@ -1,0 +1,121 @@
+"""Short sequences of the state machine: refused drills, and logs that once led nowhere."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.cluster.queries.milestones import HEALTH_BEFORE, LOCKING, RUNNING_TEST
+from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.drills.locks import StopRequestedError
+from rke2_acceptance.procedures.gates import get_gate
+from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
+from rke2_acceptance.records.applylog.record import REFUSED_FACT, LineKind
+from rke2_acceptance.records.report.cards import build_problem_cards
+from rke2_acceptance.session.order.refused_drills import keeps_earlier_verdict
+from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
+from selftests.advice.simulation import disconnect_hosts
+from selftests.advice.state_machine import format_views, replay
+from selftests.records.applylog.log_builder import AT, LogBuilder
+
+SERVER_CHECKS = "--gate=C.1,C.2,C.3,C.4"
+UNHEALTHY = CheckFailedError("the cluster is unhealthy")
+
+
+@pytest.fixture(autouse=True)
+def _simulated_hosts(monkeypatch):
+    disconnect_hosts(monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("gate_id", "further_checks"), [("C.5", ""), ("W-2", ",D2.nodes,D2.agents")]
+)
+def test_a_refusal_keeps_the_pass_and_is_open_until_it_is_checked(gate_id, further_checks):
+    machine = replay("done", [])
+    run = machine.run(f"--gate={gate_id} --authorize=Grace", {gate_id: "is refused"})
+    assert run.verdicts[gate_id] is Verdict.FAIL
+    assert machine.log.current.records[gate_id].verdict is Verdict.PASS
+    command = f"pytest {SERVER_CHECKS}{further_checks}"
+    assert build_problem_cards(run.records, machine.log)[0].follow_up["re-run"] == [command]
+
+    machine.check("C.2")
+    status, done = format_views(machine.log, AT)
+    assert status.endswith(f"next: {command}")
+    assert "NOT complete" in done
+
+    machine.follow_advice()
+    status, _ = format_views(machine.log, AT)
+    assert "nothing remains" in status
+
+
+def test_the_restore_test_waits_until_a_refusal_is_cleared():
+    machine = replay("before F6", [("drill", "C.5", "is refused"), ("drill", "F6-3")])
+    assert machine.log.latest_records["F6-3"].verdict is Verdict.BLOCKED
+    machine.run(SERVER_CHECKS)
+    machine.drill("F6-3")
+    assert machine.log.latest_records["F6-3"].verdict is Verdict.PASS
+
+
+def is_kept(gate, steps=(), earlier="PASS", *, has_own_change=False, **fields):
+    """Return whether a drill that has logged these steps keeps its earlier verdict."""
+    story = LogBuilder().bind().decide(gate.id, earlier)
+    for title, state in [(LOCKING, "sending"), *steps]:
+        story.add(LineKind.STEP, gate=gate.id, step=title, state=state)
+    run = SimpleNamespace(
+        graph=story.log.build_graph(),
+        ledger=SimpleNamespace(run="one", read=lambda: story.log),
+        drill_activity=SimpleNamespace(may_have_left_changes=has_own_change),
+    )
+    fields.setdefault("errors", {"call": UNHEALTHY})
+    attempt = GateAttempt(gate, None, gate.id, AT, drill_admitted=True, **fields)
+    return keeps_earlier_verdict(run, attempt)
+
+
+def test_only_a_refusal_before_any_change_and_outside_f6_keeps_the_verdict():
+    drill = get_gate("C.5")
+    assert is_kept(drill)
+    assert is_kept(drill, earlier="ATTESTED", errors={"call": InconclusiveError("no answer")})
+    assert not is_kept(get_gate("F6-2"))
+    assert not is_kept(drill, earlier="FAIL")
+    assert not is_kept(drill, [("stop keepalived", "sending")])
+    assert not is_kept(drill, interrupted=True)
+    assert not is_kept(drill, facts={DIGEST_FACT: "edited"})
+    assert not is_kept(drill, errors={"call": StopRequestedError("a colleague stopped it")})
+    assert not is_kept(drill, errors={"call": UNHEALTHY, "teardown": UNHEALTHY})
+    assert not is_kept(drill, errors={})
+
+
+def test_a_users_drill_keeps_its_verdict_only_if_the_suite_has_refused_it():
+    drill = replace(get_gate("C.5"), declared_at="test_own.py:1")
+    steps = [(RUNNING_TEST, "sending"), (HEALTH_BEFORE, "failed")]
+    assert is_kept(drill, steps)
+    assert is_kept(drill, steps[:1], not_run=NotRunError(Verdict.BLOCKED, "etcd has no spare"))
+    assert not is_kept(drill, steps[:1])
+    assert not is_kept(drill, steps, has_own_change=True)
+
+
+@pytest.mark.parametrize("starts", [1, 2])
+def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
+    story = LogBuilder().bind().decide("ops.1")
+    passed_seq = story.lines[-1].seq
+    for _ in range(starts):
+        story.add(LineKind.STEP, gate="ops.1", step=RUNNING_TEST, state="sending")
+    story.decide("ops.1", "BLOCKED", **{REFUSED_FACT: True})
+    has_started_again = story.log.current.change_seqs["ops.1"] > passed_seq
+    assert has_started_again == (starts == 2)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("start", "steps"),
+    [
+        ("done", [("drill", "C.5", "fails")]),
+        ("done", [("drill", "W-1", "is killed")]),
+        ("before F6", [("check", "C.3", "fails"), ("check", "0.7", "is inconclusive")]),
+        ("before F6", [("drill", "F6-2", "is refused")]),
+    ],
+)
+def test_the_advice_leads_to_done(start, steps):
+    machine = replay(start, steps)
+    machine.assert_advice_leads_to_the_end()
+    assert machine.get_advice() is None

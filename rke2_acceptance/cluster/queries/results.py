@@ -19,7 +19,7 @@ from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import elide_middle, redact_start, sanitize
+from rke2_acceptance.common.messages.text import elide_error, redact_start, sanitize
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -223,7 +223,7 @@ def excerpt(text: str) -> str:
     if not _MAX_EXCERPT_LENGTH < len(text) <= _MAX_SCANNED_LENGTH:
         return f"`{sanitize(text, _MAX_EXCERPT_LENGTH)}`"
     printable = sanitize(redact_start(text, len(text)), 2 * _MAX_SCANNED_LENGTH)
-    return f"`{elide_middle(printable, _MAX_EXCERPT_LENGTH, head_percent=65)}`"
+    return f"`{elide_error(printable, _MAX_EXCERPT_LENGTH, head_percent=65)}`"
 
 
 def stderr_reason(output: CommandResult) -> str:

@@ -15,6 +15,14 @@ MAX_ARGUMENT_LENGTH = 60
 
 _prefix_redactors: list[Callable[[str, int], tuple[str, bool]]] = []
 
+_OBJECT_NAME = re.compile(
+    r"(?<![\w/.-])(?!(?:Get|Head|Post|Put|Patch|Delete) )"
+    r"(?:[A-Z][a-z][A-Za-z]{1,40}/[a-z][\w./-]{0,100}"
+    r"|(?:[A-Z][a-z][\w.]{1,80}|[a-z]{2,40}s(?:\.[a-z0-9.]{1,60})?|secret|configmap|volume|pod)"
+    r' \\?"[a-z0-9][\w.:-]{0,100}\\?")'
+)
+"""Matches a Kubernetes object in an error, such as `StatefulSet/logs` or `secrets "key"`."""
+
 
 def register_redactor(redact_prefix: Callable[[str, int], tuple[str, bool]]) -> None:
     """Redact with this function before a text is shortened or its lines are joined.
@@ -154,6 +162,17 @@ def find_similar(word: str, choices: Iterable[str], cutoff: float = 0.6) -> str 
     by_lowercase = {choice.lower(): choice for choice in choices}
     matches = get_close_matches(word[:_MAX_COMPARED_LENGTH].lower(), by_lowercase, 1, cutoff)
     return by_lowercase[matches[0]] if matches else None
+
+
+def elide_error(text: str, limit: int, head_percent: int = 40) -> str:
+    """Shorten a redacted error like `elide_middle`, but keep the first object that it names."""
+    shortened = elide_middle(text, limit, head_percent)
+    name = _OBJECT_NAME.search(text) if len(text) > limit else None
+    if name is None or name[0] in shortened:
+        return shortened
+    head = text[: min(name.start(), limit // 6)].rpartition(" ")[0]
+    rest = elide_middle(text[name.start() :], limit - len(head) - len(" … "), head_percent=55)
+    return f"{head} … {rest}"
 
 
 def elide_middle(text: str, limit: int, head_percent: int = 40) -> str:

@@ -44,7 +44,7 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import redact_start
+from rke2_acceptance.common.messages.text import elide_error, redact_start
 from rke2_acceptance.components.nodes.pins import format_pin_hint
 
 if TYPE_CHECKING:
@@ -57,8 +57,8 @@ _ERROR_PREFIXES: Final = re.compile(
     r"|one or more synchronization tasks completed unsuccessfully, reason: "
 )
 _FATAL_AS_TEXT: Final = re.compile(r'level=fatal msg=("(?:[^"\\]|\\.)*")')
-# Together they fit into one excerpt.
-_HEAD_LENGTH, _TAIL_LENGTH = 140, 150
+_MAX_ERROR_LENGTH: Final = 293
+"""An error of this length fits into one excerpt."""
 
 _VERSION_LINE: Final = re.compile(r"(?P<who>argocd|argocd-server): (?P<version>v?[0-9][\w.+-]*)")
 # The last one follows `argocd login --core`, which creates no session with the server.
@@ -98,15 +98,12 @@ def format_argocd_hint(cluster: Cluster, *arguments: str) -> str:
 
 
 def quote_error(message: str) -> str:
-    """Quote an error message, keeping both ends of a long one.
+    """Quote an error message, keeping both ends of a long one and the object that it names.
 
     Each layer of Argo CD adds a prefix, so the cause comes last.
     """
     text = _ERROR_PREFIXES.sub("", redact_start(message, len(message))).strip()
-    if len(text) > _HEAD_LENGTH + _TAIL_LENGTH:
-        head, tail = text[:_HEAD_LENGTH].rpartition(" ")[0], text[-_TAIL_LENGTH:].partition(" ")[2]
-        text = f"{head} … {tail}"
-    return excerpt(text)
+    return excerpt(elide_error(text, _MAX_ERROR_LENGTH, head_percent=48))
 
 
 def find_fatal_message(stderr: str) -> str:

@@ -1,7 +1,7 @@
 """Container logs as the API serves them."""
 
 from collections.abc import Callable, Iterator
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from rke2_acceptance.lab.api.objects import KubeObject, format_micro_timestamp, get_object_key
 from rke2_acceptance.lab.api.protocol import StatusError, bad_request_error
@@ -54,6 +54,8 @@ def read_container_log(world: World, pod: KubeObject, get_parameter: Callable[[s
         keepends=True
     )
     since, stamped = get_parameter("sinceTime"), get_parameter("timestamps") == "true"
+    if (seconds := get_parameter("sinceSeconds")).isdigit():
+        since = format_micro_timestamp(world.now() - timedelta(seconds=int(seconds)))
     if since or stamped:
         rows = _add_timestamps(running_container, lines, world.now())
         lines = [

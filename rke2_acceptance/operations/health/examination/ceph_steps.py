@@ -1,4 +1,4 @@
-"""Finds the first specific error about a volume of Ceph's RBD driver, in events and in its log."""
+"""Finds the first specific error about a volume of Ceph's RBD driver, in events and in logs."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.known_causes import get_cause, normalize_line
+from rke2_acceptance.cluster.queries.known_causes import load_known_lines, normalize_line
 from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
 from rke2_acceptance.cluster.queries.log_lines import parse_log_line
 from rke2_acceptance.cluster.queries.secrets import without_traceback
@@ -17,12 +17,14 @@ from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER
 from rke2_acceptance.operations.health.examination.explain import summarize_reason
 from rke2_acceptance.operations.health.examination.pod_reduction import reduce_messages
 from rke2_acceptance.operations.health.examination.reduction import Strength
-from rke2_acceptance.operations.health.examination.steps import list_warnings, match_pods
+from rke2_acceptance.operations.health.examination.shared_reduction import reduce_kernel_log
+from rke2_acceptance.operations.health.examination.steps import Quote, list_warnings, match_pods
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.cluster.queries.kube.events import Event
+    from rke2_acceptance.cluster.queries.kube.pods import PodSummary
     from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
     from rke2_acceptance.operations.health.examination.reduction import DecisiveLine
     from rke2_acceptance.operations.health.examination.steps import Step
@@ -33,6 +35,12 @@ _CURRENT_PERIOD: Final = timedelta(minutes=10)
 """An error that lasts is reported again within this time, which is twice the longest back-off."""
 _RETRY: Final = "code = aborted"
 """The driver answers a retry with this code for as long as the first call is still running."""
+_KERNEL_ERROR: Final = re.compile(
+    r"\b(un)?map\b|/dev/rbd|input/output error|read-only file system|structure needs cleaning"
+    r"|failed(mount|mapvolume).*(deadline ?exceeded|timed out|already exists|mkfs|fsck)"
+)
+"""Matches the errors of a pod that the kernel's Ceph client can have caused."""
+_COMPARED_LENGTH: Final = 40
 _GENERIC_CAUSES: Final = {
     "ceph-secret-unreadable": Strength.KNOWN_ERROR,
     "ceph-invalid-parameter": Strength.KNOWN_ERROR,
@@ -78,10 +86,31 @@ def quote_rbd_driver(
             continue
         texts = [text for text in log.text.splitlines() if any(name in text for name in names)]
         for line in _reduce_calls(texts):
-            # An event usually repeats the driver's error, so only a better line adds anything.
-            if all(line.strength < quote.line.strength for quote in step.quotes):
+            # An event usually repeats the driver's error, unless it was cut off.
+            is_better = all(line.strength < quote.line.strength for quote in step.quotes)
+            is_repeated = line.quote[-_COMPARED_LENGTH:].lower() in step.error_text
+            if is_better or (line.strength is Strength.ERROR and not is_repeated):
                 step.add_quotes(f"pod {pod} ({DRIVER_CONTAINER})", [line], log.command)
     step.notes += unread[:1]
+
+
+@without_traceback
+def quote_kernel(reader: ObjectReader, pod: PodSummary, step: Step, handles: Sequence[str]) -> None:
+    """Add what the node's kernel says about the pod's RBD volumes, since `rbd` gets only an errno."""
+    error_text = step.error_text
+    is_hanging = any(quote.line.strength is Strength.HINT for quote in step.quotes[:1])
+    if not handles or (error_text and not is_hanging and not _KERNEL_ERROR.search(error_text)):
+        return
+    source = f"kernel of {pod.node}"
+    try:
+        log = reader.read_journal(pod.node, "-k --since=-10min", "cat")
+    except InconclusiveError as error:
+        step.notes.append(f"the log of the {source} was not read: {summarize_reason(error)}")
+        return
+    users = [other for other in reader.pods.values() if other.node == pod.node and other.claims]
+    texts = log.text.splitlines()
+    lines = reduce_kernel_log(texts, handles, error_text, is_only_user=len(users) == 1)
+    step.add_reasons([Quote(source, line, log.command) for line in lines])
 
 
 def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:
@@ -104,7 +133,7 @@ def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:
             unanswered.pop(match["number"], None)
             errors = [*errors, *_rate_errors([line.text])] if match["kind"] == "error" else []
     # The gate's limit can end before the provisioner's timeout has produced any error.
-    hang = get_cause("ceph-hang")
+    hang = load_known_lines().causes.get("ceph-hang")
     for call in reduce_messages(list(unanswered.values())[:1]):
         quote = f"{call.quote} (no response follows)"
         errors.append(replace(call, quote=quote, strength=Strength.HINT, cause=hang))
@@ -113,13 +142,15 @@ def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:
 
 def _rate_errors(messages: Iterable[str]) -> Iterator[DecisiveLine]:
     """Yield each error with its cause. A timeout ranks below other errors, and a retry below it."""
+    causes = load_known_lines().causes
+    generic = [name for name in _GENERIC_CAUSES if name in causes]
     for message in messages:
         key = normalize_line(message)
-        name = next((name for name in _GENERIC_CAUSES if get_cause(name).match.matches(key)), "")
+        name = next((name for name in generic if causes[name].match.matches(key)), "")
         for line in reduce_messages([message]):
             if name and line.strength >= Strength.SYMPTOM:
                 strength = Strength.EFFECT if _RETRY in key else _GENERIC_CAUSES[name]
-                yield replace(line, cause=get_cause(name), strength=strength)
+                yield replace(line, cause=causes[name], strength=strength)
             # The kubelet's own timeout says only that it is waiting for the volume.
             elif line.strength is not Strength.HINT:
                 yield line

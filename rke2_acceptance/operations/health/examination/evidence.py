@@ -134,6 +134,7 @@ class Evidence:
             RKE2 does not run here.
         other_ends: What the other servers have observed of the node.
         host: What the host rules have found, and what differs from a stock host.
+        error_id: The ID by which a failed command refers to a line of the journal.
     """
 
     state: NodeState
@@ -152,6 +153,7 @@ class Evidence:
     ready_namesake: str = ""
     other_ends: Sequence[OtherEnd] = ()
     host: HostEvidence = field(default_factory=HostEvidence)
+    error_id: str = ""
 
 
 def query_state(ctx: Context, node: Node) -> Query[NodeState]:
@@ -167,7 +169,9 @@ def query_state(ctx: Context, node: Node) -> Query[NodeState]:
     return NodeState(unit, is_api_ready, registered, node.paths or paths)
 
 
-def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence]:
+def query_evidence(
+    ctx: Context, node: Node, state: NodeState, error_id: str = ""
+) -> Query[Evidence]:
     """Return the evidence. A part that cannot be read does not hide the others."""
     rules = [_check_identity(ctx, node, state), _check_etcd_member(ctx, node)]
     if not state.has_started:
@@ -228,6 +232,7 @@ def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence
         ready_namesake=ready_namesake,
         other_ends=other_ends,
         host=host,
+        error_id=error_id,
     )
 
 

@@ -40,6 +40,7 @@ def examine_nodes(
     topic: Topic | None = None,
     has_failed: Callable[[Node, NodeState | None], bool] = lambda _node, _state: True,
     has_open_restore: bool = False,
+    error_id: str = "",
 ) -> list[Explanation]:
     """Return an explanation for each failed node. It says so if the node was not examined.
 
@@ -52,6 +53,7 @@ def examine_nodes(
         has_failed: Returns whether a node in this state needs an explanation. The state is None
             if it is not known.
         has_open_restore: Whether the log has an open restore, even if no guard can be read.
+        error_id: The ID by which a failed command of that topic refers to a line of the journal.
     """
 
     def collect(node: Node, source: Client) -> Evidence | None:
@@ -60,7 +62,7 @@ def examine_nodes(
         state = run_query(ctx.client, query_state(ctx, node))
         if not has_failed(node, state):
             return None
-        return run_query(ctx.client, query_evidence(ctx, node, state))
+        return run_query(ctx.client, query_evidence(ctx, node, state, error_id))
 
     def examine(node: Node) -> Explanation | None:
         try:

@@ -180,7 +180,7 @@ def _reduce_logs(
         except InconclusiveError as error:
             unread.setdefault(summarize_reason(error), []).append(log)
     if topic:
-        lines = reduce_topic(logs.get(Log.JOURNAL, ()), topic)
+        lines = reduce_topic(logs.get(Log.JOURNAL, ()), topic, evidence.error_id)
     else:
         lines = find_decisive_lines(logs, evidence.now, has_started=state.has_started)
     if state.unit.active == "inactive":

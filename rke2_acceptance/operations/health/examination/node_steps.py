@@ -69,6 +69,7 @@ def examine_node(reader: ObjectReader, name: str) -> Step | None:
         if not step.quotes:
             step.leads += [Subject(Kind.NETWORK, name), *lead_to_ready_pods(agents)]
             step.leads.append(Subject(Kind.TAINT, name))
+            step.leads.append(Subject(Kind.COMPONENT, "cilium-operator", name))
     elif node.status.find("DiskPressure", "True") or node.status.find("MemoryPressure", "True"):
         step.has_failed = True
         _quote_events(reader, name, step, _PRESSURE_REASONS)

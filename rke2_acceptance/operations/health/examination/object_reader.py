@@ -1,7 +1,7 @@
 """Reads the objects, events and pod logs that explain a failure, within fixed limits.
 
-Everything is a GET request to the API, except the log of a pod whose kubelet is unreachable.
-Neither a log nor a list of events is stored as evidence.
+Everything is a GET request to the API, except a node's journal and the log of a pod whose kubelet is
+unreachable. Neither a log nor a list of events is stored as evidence.
 """
 
 from __future__ import annotations
@@ -33,9 +33,10 @@ from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 from rke2_acceptance.components.nodes.journal import parse_pod_log
+from rke2_acceptance.operations.health.examination.log_reader import split_lines
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.context import Context
@@ -107,7 +108,7 @@ class Usage:
 
 @dataclass(frozen=True, slots=True)
 class ContainerLog:
-    """The end of a container's log, with the command that shows it to an operator."""
+    """The end of a container's log or of a journal, with the command that shows it to an operator."""
 
     text: str = field(repr=False)
     command: str
@@ -121,7 +122,10 @@ class ObjectReader:
     usage: Usage = field(default_factory=Usage)
     _failed_lists: set[type] = field(default_factory=set)
     _unreachable_kubelets: set[str] = field(default_factory=set)
-    _shared_logs: dict[tuple[str, str], ContainerLog] = field(default_factory=dict)
+    _shared_logs: dict[tuple[str, str], ContainerLog | InconclusiveError] = field(
+        default_factory=dict
+    )
+    _containers: dict[str, tuple[ContainerStatus, ...]] = field(default_factory=dict)
 
     @cached_property
     def pods(self) -> dict[str, PodSummary]:
@@ -143,6 +147,12 @@ class ObjectReader:
         namespaces = {pod.namespace for pod in self.pods.values()}
         platform = {name for name in namespaces if is_platform_namespace(self.ctx.cluster, name)}
         return [pod for pod in self.pods.values() if pod.namespace in platform]
+
+    @cached_property
+    def tenant_namespaces(self) -> frozenset[str]:
+        """Return the namespaces that have pods and do not belong to the platform."""
+        platform = {pod.namespace for pod in self.platform_pods}
+        return frozenset(pod.namespace for pod in self.pods.values()) - platform
 
     @cached_property
     def nodes(self) -> dict[str, RegisteredNode]:
@@ -183,10 +193,14 @@ class ObjectReader:
         return sorted(own, key=lambda event: event.occurred_at, reverse=True)
 
     def read_containers(self, pod: PodSummary) -> tuple[ContainerStatus, ...]:
-        """Return all of the pod's containers, of which its summary has only the failing ones."""
-        result = self._get(PodObject.path_of(quote(pod.name, ""), quote(pod.namespace, "")))
-        item = objects.parse_response(result, lambda text: decode(text, PodObject))
-        return item.status.container_statuses
+        """Return the containers whose logs may be read. A summary has only the failing ones."""
+        if refusal := self.find_log_refusal(pod):
+            raise InconclusiveError(refusal)
+        if str(pod) not in self._containers:
+            result = self._get(PodObject.path_of(quote(pod.name, ""), quote(pod.namespace, "")))
+            item = objects.parse_response(result, lambda text: decode(text, PodObject))
+            self._containers[str(pod)] = item.status.container_statuses
+        return self._containers[str(pod)]
 
     def read_job_pods(self, job: Reference) -> list[PodObject]:
         """Return the pods that a Job has now. Only the time of this request counts as usage."""
@@ -243,9 +257,48 @@ class ObjectReader:
     def read_shared_log(self, pod: PodSummary, container: ContainerStatus) -> ContainerLog:
         """Return a current log that many failures need, and count it against the limits once."""
         key = (str(pod), container.name)
+        return self._read_once(key, lambda: self.read_log(pod, container, previous=False))
+
+    @without_traceback
+    def read_journal(self, node: str, selection: str, output_format: str) -> ContainerLog:
+        """Return the end of a node's journal, or raise `InconclusiveError` with the reason.
+
+        The selection and the format are options of journalctl, and must not come from the cluster.
+        """
+        if not self._has_login(node):
+            raise InconclusiveError("the suite has no SSH access to that node")
+        script = f"journalctl {selection} -o {output_format} -q --no-pager"
+        command = f"sudo -n sh -c '{script} | tail -c {MAX_LOG_BYTES}'"
+        timeout = min(self.ctx.limits.command, _REQUEST_SECONDS)
+
+        def read() -> ContainerLog:
+            output = require_success(self._send(HostCommand(node, command, timeout, secret=True)))
+            if output.cut or (output.stderr_lines and not output.stdout):
+                raise InconclusiveError("journalctl failed, or its output was cut off")
+            text = "\n".join(split_lines(output.stdout, MAX_LOG_BYTES))
+            return ContainerLog(text, f"on {node}: sudo journalctl {selection}")
+
+        return self._read_once((node, selection), read)
+
+    def _read_once(self, key: tuple[str, str], read: Callable[[], ContainerLog]) -> ContainerLog:
+        """Return a shared log. A failure is remembered too, so that it cannot use up the limits."""
         if key not in self._shared_logs:
-            self._shared_logs[key] = self.read_log(pod, container, previous=False)
-        return self._shared_logs[key]
+            try:
+                self._shared_logs[key] = read()
+            except InconclusiveError as error:
+                if not self.usage.is_exhausted:
+                    self._shared_logs[key] = error
+                raise
+        log = self._shared_logs[key]
+        if isinstance(log, InconclusiveError):
+            raise log
+        return log
+
+    def _has_login(self, name: str) -> bool:
+        """Return whether commands may be sent to the node with this name."""
+        cluster = self.ctx.cluster
+        hosts = {node.name for node in cluster.nodes if not node.unreachable_reason}
+        return name in hosts and not cluster.is_api_only
 
     def _request_log(
         self, pod: PodSummary, container: ContainerStatus, *, previous: bool
@@ -269,8 +322,7 @@ class ObjectReader:
     ) -> ContainerLog:
         """Return the end of the log from its file on the node, or raise `InconclusiveError`."""
         reason = f"the API server cannot reach the kubelet of {pod.node}"
-        hosts = {node.name for node in self.ctx.cluster.nodes if not node.unreachable_reason}
-        if pod.node not in hosts or (container.ready and not previous):
+        if not self._has_login(pod.node) or (container.ready and not previous):
             raise InconclusiveError(reason)
         # The directory of a static pod has another UID than its object in the API.
         pattern = f"/var/log/pods/{pod.namespace}_{pod.name}_*/{container.name}/*.log"

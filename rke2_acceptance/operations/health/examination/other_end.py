@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final, cast
 
 from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
-from rke2_acceptance.cluster.queries.known_causes import Log
+from rke2_acceptance.cluster.queries.known_causes import Log, load_known_lines
+from rke2_acceptance.cluster.queries.log_lines import LogLevel
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.repairs import Effect
@@ -39,6 +40,7 @@ _REFUSAL: Final = re.compile(
 _UNAVAILABLE: Final = re.compile(r"sending http\S* 50[23] response to", re.IGNORECASE)
 """A server answers like this if it cannot reach the node, or is not ready to serve it."""
 _DROPPED_CONNECTION: Final = re.compile(r"dial tcp \S+:(\d+): .*(timeout|timed out|no route)")
+_NO_TUNNEL: Final = "failed to find Session for client"
 _HOST: Final = re.compile(r"(?:[\da-f]{0,4}:){2,7}[\da-f]{1,4}|[\w-]+(?:\.[\w-]+)*")
 _CLOSED_BY_CLIENT: Final = re.compile(
     r"\beof\b|reset by peer|broken pipe|closed network conn|remote error|read tcp .*timeout"
@@ -70,10 +72,20 @@ class Refusal:
     @property
     def may_be_effect(self) -> bool:
         """Return whether the server would also log it if the node or the server were just down."""
-        return bool(_UNAVAILABLE.search(self.line.quote))
+        text = self.line.quote.lower()
+        return bool(_UNAVAILABLE.search(text)) or not _REFUSAL.search(text)
 
     def interpret(self) -> Suspicion:
         """Return its meaning and the first step of its repair, which disrupts neither machine."""
+        if not _REFUSAL.search(self.line.quote.lower()):
+            return Suspicion()
+        if _NO_TUNNEL in self.line.quote:
+            repair = (
+                f"Check that this node reaches the supervisor's port of {self.server} at the "
+                "address that the server advertises, and that no proxy drops its WebSocket."
+            )
+            cause = f"this node has no tunnel to {self.server}, which needs it to reach the kubelet"
+            return Suspicion(cause, (Fix(repair, Effect.HARMLESS),))
         if self.may_be_effect and (dropped := _DROPPED_CONNECTION.search(self.line.quote)):
             repair = f"Open TCP {dropped[1]} from the servers to this node, and check the route."
             cause = f"{self.server} cannot connect to this node's port {dropped[1]}"
@@ -126,7 +138,7 @@ def find_refusal(node: Node, ends: Sequence[OtherEnd]) -> Refusal | None:
 def reduce_refusals(
     log: Log, entries: Sequence[LogEntry], names: Sequence[str], since: float
 ) -> list[DecisiveLine]:
-    """Return the best of the recent lines in which a server refuses one of these clients."""
+    """Return the best of the recent lines in which a server refuses or fails one of these clients."""
     client = re.compile(rf"(?<![\w.-])({'|'.join(map(re.escape, names))})(?![\w.-])")
     recent = [entry for entry in entries if entry.timestamp >= since]
     lines = [
@@ -134,10 +146,19 @@ def reduce_refusals(
         # etcd has the client's address in a field that is not part of the line's text.
         for line in parse_lines(log, recent)
         if client.search(recent[-line.lines_from_end].text or "")
-        if _REFUSAL.search(line.key) and not _CLOSED_BY_CLIENT.search(line.key)
+        if not _CLOSED_BY_CLIENT.search(line.key)
     ]
+    responses = [line for line in lines if _REFUSAL.search(line.key)]
     # A server may log many failed requests to a node, which must not hide why it refuses that node.
-    return reduce_errors([line for line in lines if not _UNAVAILABLE.search(line.key)] or lines)
+    refusals = [line for line in responses if not _UNAVAILABLE.search(line.key)]
+    known = load_known_lines()
+    other_errors = [
+        line
+        for line in lines
+        if log is Log.JOURNAL and line.level is LogLevel.ERROR
+        if not (known.waiting.matches(line.key) or known.connection_errors.matches(line.key))
+    ]
+    return reduce_errors(refusals or responses or other_errors)
 
 
 def list_mentioned_nodes(cluster: Cluster, texts: Iterable[str]) -> list[str]:

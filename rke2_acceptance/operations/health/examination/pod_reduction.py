@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 _MAX_QUOTES: Final = 2
 _MAX_LINES: Final = 1000
 _MAX_CONTINUATION_LINES: Final = 3
-_RECENT_LINES: Final = 60
+RECENT_LINES: Final = 60
 """An error that is followed by more lines than this, and is not repeated, is probably over."""
 _ATTEMPT_SECONDS: Final = 120
 """The errors of one attempt to save a snapshot or to apply manifests begin within this time."""
@@ -87,7 +87,7 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
         lines: Complete lines without the runtime's prefix, oldest first.
         has_exited: Whether the container has exited after writing them.
     """
-    parsed = list(_parse_pod_lines(lines[-_MAX_LINES:]))
+    parsed = list(parse_pod_lines(lines[-_MAX_LINES:]))
     causes = select_causes(parsed)
     is_traced = any(map(_TRACE.match, lines))
     exits = [index for index, line in enumerate(parsed) if line.is_exit]
@@ -99,7 +99,7 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
     candidates = []
     for index in {line.shape: index for index, line in enumerate(parsed)}.values():
         line = parsed[index]
-        is_recent = len(parsed) - index <= _RECENT_LINES
+        is_recent = len(parsed) - index <= RECENT_LINES
         is_at_exit = has_exited and 0 <= end - index <= (0 if line.is_exit else EXIT_LINES)
         cause = find_cause(line, causes)
         if cause and (is_recent or is_at_exit):
@@ -108,7 +108,7 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
                 # Working programs log such lines too, so the pod's events may know better.
                 strength = Strength.SYMPTOM
             candidates.append(Candidate.from_cause(line, strength, cause))
-        elif _is_error(line, is_traced=is_traced):
+        elif is_error(line, is_traced=is_traced):
             strength = Strength.ERROR if is_recent else Strength.HINT
             is_last = has_exited and index == end and line.level is not LogLevel.WARNING
             candidates.append(Candidate(line, Strength.EXIT if is_last else strength))
@@ -127,13 +127,22 @@ def reduce_messages(messages: Sequence[str]) -> list[DecisiveLine]:
 
 
 @without_traceback
-def reduce_topic(journal: Sequence[LogEntry], topic: Topic) -> list[DecisiveLine]:
-    """Return the errors that a running RKE2 has logged in its last attempt at one of its jobs."""
+def reduce_topic(
+    journal: Sequence[LogEntry], topic: Topic, error_id: str = ""
+) -> list[DecisiveLine]:
+    """Return the errors that a running RKE2 has logged in its last attempt at one of its jobs.
+
+    If RKE2 has answered a command with an error ID, only the line with that ID is returned.
+    """
+    if error_id:
+        marker = f"error id {error_id}:"
+        marked = [line for line in parse_lines(Log.JOURNAL, journal) if marker in line.key]
+        return reduce_errors(marked[-1:])
     if topic is Topic.RESTARTS:
         return find_last_exit(journal)
     patterns = load_known_lines().topics[topic]
     lines = [line for line in parse_lines(Log.JOURNAL, journal) if patterns.matches(line.key)]
-    errors = [line for line in lines if _is_error(line)]
+    errors = [line for line in lines if is_error(line)]
     attempts = [line for line in lines if line.key.startswith("saving etcd snapshot to")]
     last_attempt = max((line.at for line in attempts or errors), default=0.0)
     return reduce_errors([line for line in errors if line.at >= last_attempt - _ATTEMPT_SECONDS])
@@ -171,7 +180,7 @@ def _choose_best(candidates: list[Candidate]) -> list[DecisiveLine]:
     return choose_lines(ranked)[:_MAX_QUOTES]
 
 
-def _is_error(line: Line, *, is_traced: bool = False) -> bool:
+def is_error(line: Line, *, is_traced: bool = False) -> bool:
     """Return whether a line without a known cause reports a failure."""
     if line.is_exit or line.level is LogLevel.ERROR or load_known_lines().lasting.matches(line.key):
         return True
@@ -183,7 +192,7 @@ def _is_error(line: Line, *, is_traced: bool = False) -> bool:
     return any(words.search(line.key) for words in (FAILURE_WORD, PLAIN_FAILURE, _OTHER_FAILURE))
 
 
-def _parse_pod_lines(lines: Sequence[str]) -> Iterator[Line]:
+def parse_pod_lines(lines: Sequence[str]) -> Iterator[Line]:
     """Yield the lines that may be quoted, each together with the lines that continue it."""
     texts = _blank_private_lines(lines)
     next_index = 0
@@ -232,7 +241,7 @@ def _parse_pod_line(text: str) -> LogLine:
         with suppress(ValueError, RecursionError):
             entry = json.loads(text)
             message = entry.get("msg") or entry.get("message") or ""
-            error = entry.get("error") or entry.get("err") or ""
+            error = entry.get("error") or entry.get("err") or entry.get("grpc.error") or ""
             name = entry.get("level") or entry.get("severity") or ("error" if error else "info")
             return LogLine(_LEVELS.get(str(name).lower()), str(message), str(error))
     parsed = parse_log_line(text)

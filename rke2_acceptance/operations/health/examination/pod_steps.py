@@ -16,6 +16,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.journal import LogEntry
 from rke2_acceptance.operations.health.causes import workload_cause
 from rke2_acceptance.operations.health.examination.ceph_steps import (
+    quote_kernel,
     quote_rbd_driver,
     quote_rbd_events,
 )
@@ -44,8 +45,10 @@ from rke2_acceptance.operations.health.examination.steps import (
     match_pods,
 )
 from rke2_acceptance.operations.health.examination.storage_steps import (
+    SIDECAR,
     follow_volumes,
     list_rbd_handles,
+    quote_registrar,
 )
 from rke2_acceptance.operations.health.examination.subjects import Kind, Subject
 from rke2_acceptance.operations.health.sandboxes import CNI_AGENT, CREATING_REASONS
@@ -73,7 +76,6 @@ _STOPPED_EXIT_CODES: Final = frozenset({0, 137, 143})
 _KILLED_BY_PROBE: Final = re.compile(r"(?:init )?container (\S+) failed (liveness|startup) probe")
 _FAILED_PROBE: Final = re.compile(r"(liveness|startup) probe failed")
 _MIN_CUT_MESSAGE_BYTES: Final = 1024
-_SIDECAR: Final = re.compile(r"csi-(attach|provision|resiz|snapshott)er|.*registrar|liveness.*")
 _CNI_CONTROLLER: Final = re.compile(r".*/(cilium-operator|calico-typha)")
 _SANDBOX_ERROR: Final = re.compile(r"sandbox|networknotready|failedkillpod|network is not ready")
 _CONNECTION_ERROR: Final = re.compile(
@@ -115,6 +117,9 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
         step.leads += _list_leads(reader, pod, step)
     if is_network_pod(pod) and _API_SERVICE.search(step.error_text):
         _suspect_missing_proxy(reader, pod, step)
+    if not step.suspect:
+        quote_registrar(reader, pod, step)
+        quote_kernel(reader, pod, step, list_rbd_handles(reader, pod))
     compare_kernels(reader, pod, step)
     suspect_network_policy(reader, step)
     return step
@@ -156,7 +161,7 @@ def _examine_scheduling(reader: ObjectReader, pod: PodSummary, step: Step) -> No
     if not message or "volume" in message.lower():
         step.leads += [Subject(Kind.CLAIM, f"{pod.namespace}/{claim}") for claim in pod.claims]
     if not message:
-        step.leads.append(Subject(Kind.COMPONENT, "kube-scheduler"))
+        step.leads.append(Subject(Kind.COMPONENT, "kube-scheduler", str(pod)))
     if "taint" in message:
         explain_placement(reader, pod.rules, step)
 
@@ -190,7 +195,7 @@ def _select_failed_containers(reader: ObjectReader, pod: PodSummary) -> list[Con
         if _find_exit(reader, container) or (container.state.running and not container.ready)
     ]
     # A storage driver's sidecars exit whenever the driver does.
-    main = [container for container in failed if not _SIDECAR.fullmatch(container.name)]
+    main = [container for container in failed if not SIDECAR.fullmatch(container.name)]
     exited = [container for container in main if _find_exit(reader, container)]
     return (exited or main or failed)[:_MAX_CONTAINERS]
 
@@ -340,10 +345,13 @@ def _list_leads(reader: ObjectReader, pod: PodSummary, step: Step) -> Iterator[S
         yield Subject(Kind.NETWORK, pod.node)
     if CNI_AGENT.fullmatch(pod.workload) and re.search("operator|typha|crd|cidr", text):
         yield from lead_to_replicas(reader, match_pods(reader, _CNI_CONTROLLER))
+        yield Subject(Kind.COMPONENT, "cilium-operator", pod.node)
     if cannot_connect and ":443" in text:
         yield from lead_to_ready_pods(proxies)
     if cannot_connect or _BACKEND_ERROR.search(text):
         yield from _follow_addresses(reader, text)
+    if lacks_sandbox and "cilium" in text and not step.is_conclusive:
+        yield Subject(Kind.COMPONENT, "cilium-agent", str(pod))
 
 
 def _follow_addresses(reader: ObjectReader, text: str) -> Iterator[Subject]:

@@ -18,7 +18,7 @@ from rke2_acceptance.cluster.queries.known_causes import (
 )
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine, parse_log_line
 from rke2_acceptance.cluster.queries.secrets import without_traceback
-from rke2_acceptance.common.messages.text import elide_middle, sanitize
+from rke2_acceptance.common.messages.text import elide_error, elide_middle, sanitize
 from rke2_acceptance.records.applylog.redaction.redact import redact
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 MAX_QUOTE_LENGTH: Final = 480
 _MAX_QUOTES: Final = 3
-_RECENT_SECONDS: Final = 600
+RECENT_SECONDS: Final = 600
 """A problem that lasts is logged again within this time, which is twice the longest back-off."""
 _END_SECONDS: Final = 120
 """The last part of a log. An error that does not occur in it has ended."""
@@ -255,12 +255,12 @@ def _select_attempts(journal: list[Line], now: float) -> tuple[list[Line], float
         elif not is_stopping:
             current.append(line)
     if previous and not _has_ended(current):
-        time_to_failure = min(previous[-1].at - previous[0].at, 2 * _RECENT_SECONDS)
+        time_to_failure = min(previous[-1].at - previous[0].at, 2 * RECENT_SECONDS)
         if now - current[0].at <= time_to_failure + 2 * _EXIT_SECONDS:
             current = previous + current
     if current and _STARTING.match(current[0].key):
         # Static pods outlive the unit, and may be waiting in their back-off.
-        since = max(since, current[0].at - _RECENT_SECONDS)
+        since = max(since, current[0].at - RECENT_SECONDS)
     return current, since
 
 
@@ -319,7 +319,7 @@ def _list_candidates(lines: list[Line], now: float, *, has_started: bool) -> Ite
     if not has_started:
         # An error that was repeated and then stopped is over. One that was logged once may not be.
         single = {line for shape, line in zip(shapes, lines, strict=True) if counts[shape] == 1}
-        for line in _select_since_progress(lines, now - 2 * _RECENT_SECONDS):
+        for line in _select_since_progress(lines, now - 2 * RECENT_SECONDS):
             if _is_hint(line, causes, is_current=line in current, is_single=line in single):
                 yield Candidate(line, Strength.HINT)
 
@@ -371,7 +371,7 @@ def _can_apply(cause: KnownCause, lines: list[Line]) -> bool:
 
 def _select_current(lines: list[Line], now: float, last_exit: float) -> set[Line]:
     """Return the lines of one log whose problems, if they report any, have not ended."""
-    since = max(now - _RECENT_SECONDS, lines[-1].at - _END_SECONDS)
+    since = max(now - RECENT_SECONDS, lines[-1].at - _END_SECONDS)
     current = set(_select_since_progress(lines, since))
     if lines[0].log is Log.JOURNAL:
         # It has been cut to the attempts that matter, so a fatal line in it matters at any age.
@@ -454,7 +454,7 @@ def choose_lines(ranked: list[Candidate]) -> list[DecisiveLine]:
     return [
         DecisiveLine(
             candidate.line.log,
-            _format_quote(candidate.line.text),
+            format_quote(candidate.line.text),
             candidate.strength,
             candidate.cause,
             candidate.line.lines_from_end,
@@ -492,10 +492,10 @@ def _defer_similar(ranked: list[Candidate]) -> list[Candidate]:
     return preferred + deferred
 
 
-def _format_quote(text: str) -> str:
+def format_quote(text: str) -> str:
     """Return a line as it may be shown and stored. Its end is kept, where Go puts the cause."""
     # A secret may be recognizable only with its escapes, or only without them.
     redacted = redact(_ESCAPED_QUOTE.sub('"', redact(text)))
     compact = _IDENTIFIER.sub("…", " ".join(redacted.split()))
-    printable = sanitize(elide_middle(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
+    printable = sanitize(elide_error(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
     return elide_middle(printable, MAX_QUOTE_LENGTH)

@@ -26,10 +26,9 @@ if TYPE_CHECKING:
 
 _SERVICE_HOST: Final = re.compile(r"//([a-z0-9-]{1,63})\.([a-z0-9-]{1,63})\.svc\b")
 _DNS_ERROR: Final = re.compile(
-    r"lookup \S+ on \S+:53: (?!no such host)|lookup \S+ i/o timeout|could not resolve host"
-    r"|temporary failure in name resolution"
+    r"lookup ([\w.-]+)(?: on \S+:53: (?!no such host)|:? i/o timeout)"
+    r"|could not resolve host(?:name)?:? ?([\w.-]*)|temporary failure in name resolution"
 )
-_DNS_SERVER: Final = re.compile(r".*[/-](core|kube-)dns")
 _HOOK_ERROR: Final = re.compile(r"(pre|post)-(install|upgrade)")
 _MISSING_CRD: Final = re.compile(r"no matches for kind|crds are (missing|installed first)")
 
@@ -54,6 +53,7 @@ class Step:
         has_failed: Whether its state shows a failure. Otherwise it only leads to other subjects,
             or has only logged an error.
         quotes: Its decisive lines, best first.
+        max_quotes: How many of them a card shows.
         notes: What else was observed, and what could not be read.
         suspect: A cause that follows from its state, which outranks its quotes.
         fix: The repair for that cause.
@@ -71,6 +71,7 @@ class Step:
     host: str = ""
     has_failed: bool = True
     quotes: list[Quote] = field(default_factory=list)
+    max_quotes: int = 2
     notes: list[str] = field(default_factory=list)
     suspect: str = ""
     fix: tuple[str, ...] = ()
@@ -88,6 +89,12 @@ class Step:
         return bool(self.quotes) and self.quotes[0].line.strength < Strength.SYMPTOM
 
     @property
+    def has_specific_error(self) -> bool:
+        """Return whether a quote says more than that something has timed out."""
+        lines = (quote.line for quote in self.quotes)
+        return any(line.cause or line.strength <= Strength.ERROR for line in lines)
+
+    @property
     def error_text(self) -> str:
         """Return its best quotes in lower case."""
         best = self.quotes[:1] if self.is_conclusive else self.quotes[:2]
@@ -99,6 +106,15 @@ class Step:
             if not any(line.quote in quote.line.quote for quote in self.quotes):
                 self.quotes.append(Quote(source, line, command))
         self.quotes.sort(key=lambda quote: quote.line.strength)
+
+    def add_reasons(self, reasons: Sequence[Quote]) -> None:
+        """Add the lines of a lower layer that explain the best quote, and keep that quote too."""
+        if not reasons:
+            return
+        error = self.quotes[:1]
+        # The first quote decides which cause is suspected.
+        self.quotes = [*reasons, *error] if reasons[0].line.cause else [*error, *reasons]
+        self.max_quotes = len(self.quotes)
 
     def add_messages(self, source: str, messages: Sequence[str], command: str = "") -> None:
         """Add the most specific of these messages, which are given newest first."""
@@ -180,8 +196,8 @@ def follow_error(reader: ObjectReader, step: Step, workload: str = "") -> Iterat
     A name in the error only selects among the listed objects. It is never sent anywhere.
     """
     text = step.error_text
-    if _DNS_ERROR.search(text):
-        yield from lead_to_replicas(reader, match_pods(reader, _DNS_SERVER))
+    if match := _DNS_ERROR.search(text):
+        yield Subject(Kind.DNS, "".join(match.groups("")))
     if match := _SERVICE_HOST.search(text):
         yield Subject(Kind.SERVICE, f"{match[2]}/{match[1]}")
     if HELM_JOB_PREFIX in workload and _MISSING_CRD.search(text):

@@ -18,6 +18,7 @@ from rke2_acceptance.operations.health.examination.ceph_steps import (
     quote_rbd_driver,
     quote_rbd_events,
 )
+from rke2_acceptance.operations.health.examination.component_steps import quote_shared_logs
 from rke2_acceptance.operations.health.examination.steps import (
     Step,
     follow_error,
@@ -28,11 +29,12 @@ from rke2_acceptance.operations.health.examination.steps import (
 from rke2_acceptance.operations.health.examination.subjects import Kind, Subject
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.cluster.queries.kube.pods import PodSummary
     from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
 
+SIDECAR: Final = re.compile(r"csi-(attach|provision|resiz|snapshott)er|.*registrar|liveness.*")
 _GENERIC_WORDS: Final = frozenset(
     {"csi", "driver", "io", "com", "org", "net", "k8s", "kubernetes", "rancher", "storage", ""}
 )
@@ -52,14 +54,21 @@ def examine_claim(reader: ObjectReader, name: str) -> Step | None:
     events = step.read_events(reader, Claim.kind_name, claim.metadata, claim.uid)
     waits = [event.summary for event in events if event.reason in _WAITING_REASONS]
     driver = _find_provisioner(reader, claim)
+    names = [f"pvc-{claim.uid}", *_VOLUME_NAME.findall(" ".join(list_warnings(events)))]
     if is_rbd_driver(driver):
         quote_rbd_events(step, events, command)
-        names = [f"pvc-{claim.uid}", *_VOLUME_NAME.findall(step.error_text)]
         quote_rbd_driver(reader, step, names)
     if not step.quotes:
-        step.add_messages("event", list_warnings(events) or waits, command)
+        step.add_messages("event", list_warnings(events), command)
+    is_explained = step.is_conclusive
+    # No provisioner is asked for a volume until the claim's first pod has a node.
+    if not events or not events[0].reason.startswith("WaitFor"):
+        _quote_controller(reader, step, driver, "provisioner", [name, claim.uid, *names])
+    if not step.quotes:
+        step.add_messages("event", waits, command)
+        is_explained = step.is_conclusive
     step.leads += follow_error(reader, step)
-    if step.is_conclusive:
+    if is_explained:
         return step
     # The local-path provisioner creates a volume with a pod that is named after that volume.
     volumes = tuple(_VOLUME_NAME.findall(step.error_text))
@@ -91,15 +100,22 @@ def list_rbd_handles(reader: ObjectReader, pod: PodSummary) -> list[str]:
 
 
 def examine_volume(reader: ObjectReader, name: str) -> Step | None:
-    """Return why Ceph's driver has not deleted a released volume, if anything shows that."""
+    """Return why its driver has not deleted a released volume, if anything shows that."""
     volume = reader.find_object(name, PersistentVolume)
-    if volume is None or not is_rbd_driver(volume.spec.csi.driver):
+    if volume is None:
         return None
     step = Step(f"volume {name}", (f"H20.released {name}",), has_failed=False)
     events = step.read_events(reader, PersistentVolume.kind_name, volume.metadata, volume.uid)
-    quote_rbd_events(step, events, volume.metadata.kubectl("describe", "pv"))
-    quote_rbd_driver(reader, step, [volume.spec.csi.volume_handle])
-    step.leads += _lead_to_driver(reader, volume.spec.csi.driver)
+    command = volume.metadata.kubectl("describe", "pv")
+    driver = volume.spec.csi.driver
+    handle = volume.spec.csi.volume_handle
+    if is_rbd_driver(driver):
+        quote_rbd_events(step, events, command)
+        quote_rbd_driver(reader, step, [handle])
+    else:
+        step.add_messages("event", list_warnings(events), command)
+    _quote_controller(reader, step, driver, "provisioner", [name, handle])
+    step.leads += _lead_to_driver(reader, driver)
     return step
 
 
@@ -115,7 +131,62 @@ def examine_attachment(reader: ObjectReader, name: str) -> Step | None:
         step.add_messages("status", [error.message], command)
     if not (attachment.status.attached or step.is_conclusive):
         step.leads += _lead_to_driver(reader, attachment.spec.attacher, attachment.spec.node_name)
+    if error or not attachment.status.attached or attachment.metadata.deletion_timestamp:
+        names = [name, attachment.spec.source.persistent_volume_name or ""]
+        _quote_controller(reader, step, attachment.spec.attacher, "attacher", names)
     return step
+
+
+def _quote_controller(
+    reader: ObjectReader, step: Step, driver: str, sidecar: str, names: Sequence[str]
+) -> None:
+    """Add the errors of the sidecar that has to call the driver, unless the step has an error.
+
+    The other sidecars are not read. A snapshotter without its CRDs, for one, logs errors forever.
+    """
+    if step.has_specific_error:
+        return
+
+    def is_involved(container: str) -> bool:
+        # `quote_rbd_driver` reads Ceph's driver, which logs errors even when a call succeeds.
+        return sidecar in container or not (is_rbd_driver(driver) or SIDECAR.fullmatch(container))
+
+    pods = [pod for pod in _list_own_pods(reader, driver) if pod.owner != "DaemonSet"]
+    # Some drivers have a Deployment for each sidecar.
+    pods.sort(key=lambda pod: sidecar not in pod.workload)
+    quote_shared_logs(reader, step, pods, names, is_involved)
+
+
+def quote_registrar(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
+    """If the pod's kubelet does not know a driver, add the errors of that driver's registrar."""
+    if match := _MISSING_DRIVER.search(step.error_text):
+        plugins = [
+            plugin
+            for plugin in _list_own_pods(reader, match[1])
+            if plugin.owner == "DaemonSet" and plugin.node == pod.node
+        ]
+        registration = Step("")
+        quote_shared_logs(reader, registration, plugins, [], lambda name: "registrar" in name)
+        step.add_reasons(registration.quotes[:1])
+        step.notes += registration.notes
+
+
+def _list_own_pods(reader: ObjectReader, driver: str) -> list[PodSummary]:
+    """Return the pods whose names fit the driver best, since one vendor can have several."""
+    words = _split_driver_name(driver)
+    scores = {
+        workload: sum(word in workload for word in words)
+        for workload in reader.pods_by_workload
+        if _DRIVER_POD.search(workload)
+    }
+    best = max([1, *scores.values()])
+    workloads = [workload for workload, score in scores.items() if score == best]
+    return [pod for workload in workloads for pod in reader.pods_by_workload[workload]]
+
+
+def _split_driver_name(driver: str) -> set[str]:
+    """Return the words of a driver's name that the names of its workloads may have."""
+    return set(re.split(r"[./]", driver.replace("harvesterhci", "harvester"))) - _GENERIC_WORDS
 
 
 def follow_volumes(reader: ObjectReader, pod: PodSummary, error: str) -> Iterator[Subject]:
@@ -135,7 +206,7 @@ def follow_volumes(reader: ObjectReader, pod: PodSummary, error: str) -> Iterato
 
 def _lead_to_driver(reader: ObjectReader, driver: str, node: str = "") -> Iterator[Subject]:
     """Yield the broken pods of a driver. No field links them to it, so they are found by name."""
-    words = set(re.split(r"[./]", driver.replace("harvesterhci", "harvester"))) - _GENERIC_WORDS
+    words = _split_driver_name(driver)
     for workload, pods in reader.pods_by_workload.items():
         if not (_DRIVER_POD.search(workload) and any(word in workload for word in words)):
             continue

@@ -33,9 +33,7 @@ from rke2_acceptance.operations.health.examination.steps import (
     is_chart_in_use,
     lead_to_pods,
     lead_to_ready_pods,
-    lead_to_replicas,
     list_warnings,
-    match_pods,
 )
 from rke2_acceptance.operations.health.examination.subjects import Kind, Subject
 from rke2_acceptance.operations.health.sandboxes import CNI_AGENT
@@ -102,7 +100,7 @@ def _examine_controller(
         explain_placement(reader, controller.spec.template.spec.scheduling_rules, step)
     step.has_failed = bool(step.quotes or step.suspect)
     if not (pods or step.has_failed) and controller.desired:
-        step.leads.append(Subject(Kind.COMPONENT, "kube-controller-manager"))
+        step.leads.append(Subject(Kind.COMPONENT, "kube-controller-manager", str(controller)))
 
 
 def _format_conditions_command(item: Object) -> str:
@@ -192,12 +190,6 @@ def _examine_missing_workload(reader: ObjectReader, name: str, step: Step) -> No
             step.leads.append(Subject(Kind.WORKLOAD, f"kube-system/{HELM_JOB_PREFIX}{chart_name}"))
     if CNI_AGENT.fullmatch(name):
         step.leads.append(Subject(Kind.NETWORK, next(iter(reader.nodes), "")))
-
-
-def examine_component(reader: ObjectReader, name: str) -> Step:
-    """Lead to the static pods of the scheduler or the controller manager, if none is Ready."""
-    pods = match_pods(reader, re.compile(rf"kube-system/{re.escape(name)}-.*"))
-    return Step("", has_failed=False, leads=lead_to_replicas(reader, pods))
 
 
 def examine_service(reader: ObjectReader, name: str) -> Step:

@@ -75,14 +75,13 @@ def quote_rbd_driver(
         if pod.ready and "cephfs" not in pod.name and (pod.owner == "DaemonSet") == bool(node)
     ]
     container = ContainerStatus(DRIVER_CONTAINER, ready=True)
-    unread = []
     for pod in pods[:_MAX_PODS]:
         if step.is_conclusive:
             return
         try:
             log = reader.read_shared_log(pod, container)
         except InconclusiveError as error:
-            unread.append(f"the log of pod {pod} was not read: {summarize_reason(error)}")
+            step.unread.append(f"the log of pod {pod} was not read: {summarize_reason(error)}")
             continue
         texts = [text for text in log.text.splitlines() if any(name in text for name in names)]
         for line in _reduce_calls(texts):
@@ -91,12 +90,11 @@ def quote_rbd_driver(
             is_repeated = line.quote[-_COMPARED_LENGTH:].lower() in step.error_text
             if is_better or (line.strength is Strength.ERROR and not is_repeated):
                 step.add_quotes(f"pod {pod} ({DRIVER_CONTAINER})", [line], log.command)
-    step.notes += unread[:1]
 
 
 @without_traceback
 def quote_kernel(reader: ObjectReader, pod: PodSummary, step: Step, handles: Sequence[str]) -> None:
-    """Add what the node's kernel says about the pod's RBD volumes, since `rbd` gets only an errno."""
+    """Add what the kernel says about the pod's RBD volumes, since `rbd` gets only an errno."""
     error_text = step.error_text
     is_hanging = any(quote.line.strength is Strength.HINT for quote in step.quotes[:1])
     if not handles or (error_text and not is_hanging and not _KERNEL_ERROR.search(error_text)):
@@ -105,7 +103,7 @@ def quote_kernel(reader: ObjectReader, pod: PodSummary, step: Step, handles: Seq
     try:
         log = reader.read_journal(pod.node, "-k --since=-10min", "cat")
     except InconclusiveError as error:
-        step.notes.append(f"the log of the {source} was not read: {summarize_reason(error)}")
+        step.unread.append(f"the log of the {source} was not read: {summarize_reason(error)}")
         return
     users = [other for other in reader.pods.values() if other.node == pod.node and other.claims]
     texts = log.text.splitlines()

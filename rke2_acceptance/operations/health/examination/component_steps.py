@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 _MAX_PODS: Final = 3
 _MAX_CONTAINERS: Final = 3
 _DNS_SERVER: Final = re.compile(r".*[/-](core|kube-)dns")
+_JOURNAL_FORMAT: Final = "json --all --output-fields=MESSAGE"
 _KEEPALIVED_EXIT: Final = re.compile(
     r"^Stopped|process exited|Failed with result|unmet condition|Condition check|Deactivated"
 )
@@ -118,7 +119,6 @@ def quote_shared_logs(
     focus = Focus(names, other_nodes, reader.tenant_namespaces)
     about_subject: list[Quote] = []
     about_program: list[Quote] = []
-    unread = []
     for pod in ready[:_MAX_PODS]:
         try:
             containers = [item for item in reader.read_containers(pod) if is_involved(item.name)]
@@ -129,24 +129,27 @@ def quote_shared_logs(
                 about_subject += [Quote(source, line, log.command) for line in subject_lines]
                 about_program += [Quote(source, line, log.command) for line in program_lines]
         except InconclusiveError as error:
-            unread.append(f"the log of pod {pod} was not read: {summarize_reason(error)}")
+            step.unread.append(f"the log of pod {pod} was not read: {summarize_reason(error)}")
         if about_subject:
             break
     for quote in about_subject or about_program:
         step.add_quotes(quote.source, [quote.line], quote.command)
-    step.notes += unread[:1]
 
 
 @without_traceback
 def examine_keepalived(reader: ObjectReader, node: str) -> Step:
     """Return why keepalived's last start on a node has failed, or else its current errors."""
     step = Step(f"keepalived on {node}", host=node, has_failed=False)
-    log = reader.read_journal(node, "-u keepalived -n 200", "json --all --output-fields=MESSAGE")
+    try:
+        log = reader.read_journal(node, "-u keepalived -n 200", _JOURNAL_FORMAT)
+    except InconclusiveError as error:
+        step.unread.append(f"the journal of {step.label} was not read: {summarize_reason(error)}")
+        return step
     entries = parse_log(Log.JOURNAL, log.text.encode())
     texts = [entry.text or "" for entry in entries]
     has_exited = any(map(_KEEPALIVED_EXIT.search, texts[-_KEEPALIVED_EXIT_LINES:]))
-    if has_exited and (error := find_keepalived_error(texts)):
-        lines = [DecisiveLine(Log.MESSAGE, format_quote(error), Strength.ERROR, None, 0)]
+    if has_exited and (reason := find_keepalived_error(texts)):
+        lines = [DecisiveLine(Log.MESSAGE, format_quote(reason), Strength.ERROR, None, 0)]
     else:
         lines = reduce_keepalived_journal(entries, reader.ctx.now.timestamp())
     step.add_quotes(step.label, lines, log.command)

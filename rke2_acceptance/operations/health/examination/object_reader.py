@@ -1,7 +1,7 @@
 """Reads the objects, events and pod logs that explain a failure, within fixed limits.
 
-Everything is a GET request to the API, except a node's journal and the log of a pod whose kubelet is
-unreachable. Neither a log nor a list of events is stored as evidence.
+Everything is a GET request to the API, except a node's journal and the log of a pod whose kubelet
+is unreachable. Neither a log nor a list of events is stored as evidence.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ class Usage:
 
 @dataclass(frozen=True, slots=True)
 class ContainerLog:
-    """The end of a container's log or of a journal, with the command that shows it to an operator."""
+    """The end of a container's log or of a journal, with the command that shows it."""
 
     text: str = field(repr=False)
     command: str

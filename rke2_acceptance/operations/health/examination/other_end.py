@@ -138,7 +138,7 @@ def find_refusal(node: Node, ends: Sequence[OtherEnd]) -> Refusal | None:
 def reduce_refusals(
     log: Log, entries: Sequence[LogEntry], names: Sequence[str], since: float
 ) -> list[DecisiveLine]:
-    """Return the best of the recent lines in which a server refuses or fails one of these clients."""
+    """Return the best of a server's recent refusals of, or other errors about, these clients."""
     client = re.compile(rf"(?<![\w.-])({'|'.join(map(re.escape, names))})(?![\w.-])")
     recent = [entry for entry in entries if entry.timestamp >= since]
     lines = [

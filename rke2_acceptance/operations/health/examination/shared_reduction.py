@@ -61,7 +61,7 @@ _STARTED: Final = re.compile(
 _BLOCKED: Final = re.compile(
     r"forbidden|failed to (list|watch)|(resource|lease) lock|still connecting|noauth|wrongpass"
 )
-"""Matches the errors that keep a controller from all of its work, at whatever level it logs them."""
+"""Matches the errors that keep a controller from all of its work, whatever their level."""
 
 _CEPH_CLIENT: Final = re.compile(r"^(libceph|rbd)\b|\brbd\d+\b")
 _RBD_DEVICE: Final = re.compile(r"\brbd\d+\b")
@@ -88,7 +88,7 @@ _KEEPALIVED_STATES: Final = (
     (re.compile(r"vrrp_script\S+ (failed|timed.out)"), re.compile(r"vrrp_script\S+ succeeded")),
     (re.compile(r"entering fault state"), re.compile(r"entering (master|backup) state")),
 )
-"""The states that keepalived logs only once, most specific first, each with the line that ends it."""
+"""The states that keepalived logs only once, best first, each with the line that ends it."""
 _KEEPALIVED_ERROR: Final = re.compile(r"not present in|bogus|wrong|expect|lower priority|\bcant\b")
 _KEEPALIVED_ROUTINE: Final = re.compile(r"auth_pass|dynamic link|default user")
 

@@ -55,6 +55,7 @@ class Step:
         quotes: Its decisive lines, best first.
         max_quotes: How many of them a card shows.
         notes: What else was observed, and what could not be read.
+        unread: Why shared logs were not read. A card says so even if the step is not in its chain.
         suspect: A cause that follows from its state, which outranks its quotes.
         fix: The repair for that cause.
         node: Its name, if it is a node.
@@ -73,6 +74,7 @@ class Step:
     quotes: list[Quote] = field(default_factory=list)
     max_quotes: int = 2
     notes: list[str] = field(default_factory=list)
+    unread: list[str] = field(default_factory=list)
     suspect: str = ""
     fix: tuple[str, ...] = ()
     node: str = ""

@@ -168,7 +168,7 @@ def quote_registrar(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
         registration = Step("")
         quote_shared_logs(reader, registration, plugins, [], lambda name: "registrar" in name)
         step.add_reasons(registration.quotes[:1])
-        step.notes += registration.notes
+        step.unread += registration.unread
 
 
 def _list_own_pods(reader: ObjectReader, driver: str) -> list[PodSummary]:

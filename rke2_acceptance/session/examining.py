@@ -224,7 +224,7 @@ class Examiner:
                     ids_by_node = ids.setdefault((topics[subject.kind], subject.detail), {})
                     ids_by_node.setdefault(subject.name, []).append(finding.id)
         explanations = []
-        for (topic, _error_id), ids_by_node in ids.items():
+        for (topic, error_id), ids_by_node in ids.items():
             nodes = [node for node in cluster.nodes if node.name in ids_by_node]
             explanations += [
                 msgspec.structs.replace(row, findings=tuple(ids_by_node[row.node]))
@@ -233,6 +233,7 @@ class Examiner:
                     self.run.client,
                     nodes,
                     topic=topic,
+                    error_id=error_id,
                     has_open_restore=self._has_open_restore(),
                 )
                 if row.logged or (topic is Topic.STATIC_PODS and (row.examined or row.suspect))

@@ -130,6 +130,8 @@ harmless_in_pods:
   - '^[\w-]+: (true|false|\d+|""|null)$|^--[\w-]+=|^info: (environment|arguments): |\b0 (errors?|failed)\b|nameserver limits'
   - 'configuration may be incomplete or incorrect|failed to load kernel module|using iptables proxy|error cleaning up nftables rules'
   - '^calico node failed to start|^terminating$|does not have any active endpoint'
+  # Every replica that is not the leader logs these.
+  - '^"?(failed to acquire lease|lock is held by)(?!.*err)'
 
 # A wrapper that has one of these errors has failed to reach something.
 connection_errors:

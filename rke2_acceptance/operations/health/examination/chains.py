@@ -14,6 +14,7 @@ from rke2_acceptance.common.findings.repairs import Effect, Precondition
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.operations.health.examination import (
+    component_steps,
     node_steps,
     pod_steps,
     storage_steps,
@@ -25,6 +26,7 @@ from rke2_acceptance.operations.health.examination.advice import (
 )
 from rke2_acceptance.operations.health.examination.object_reader import is_platform_namespace
 from rke2_acceptance.operations.health.examination.other_end import list_mentioned_nodes
+from rke2_acceptance.operations.health.examination.steps import Step, follow_lookup
 from rke2_acceptance.operations.health.examination.subjects import (
     Kind,
     Subject,
@@ -38,7 +40,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
-    from rke2_acceptance.operations.health.examination.steps import Step
 
 MAX_SUBJECTS: Final = 50
 """The most findings of one check or gate whose subjects are examined."""
@@ -51,7 +52,10 @@ _EXAMINERS: Final[dict[Kind, Callable[[ObjectReader, str], Step | None]]] = {
     Kind.WORKLOAD: workload_steps.examine_workload,
     Kind.RESTARTS: workload_steps.examine_restarts,
     Kind.DELETION: workload_steps.examine_deletion,
-    Kind.COMPONENT: workload_steps.examine_component,
+    Kind.COMPONENT: component_steps.examine_component,
+    Kind.CONTROLLER: component_steps.examine_component,
+    Kind.DNS: component_steps.examine_dns,
+    Kind.KEEPALIVED: component_steps.examine_keepalived,
     Kind.SERVICE: workload_steps.examine_service,
     Kind.API_SERVICE: workload_steps.examine_api_service,
     Kind.CLAIM: storage_steps.examine_claim,
@@ -97,8 +101,17 @@ class ObjectExaminer:
     def _explain_finding(self, finding: Finding) -> Explanation | None:
         """Return the explanation of a finding, or None if nothing is known beyond it."""
         try:
-            chain = self._follow(list_subjects(finding), set())
-            return self._describe(finding, chain) if chain else None
+            subjects = list_subjects(finding)
+            if any(subject.kind in {Kind.COMPONENT, Kind.CONTROLLER} for subject in subjects):
+                # A quoted error of a program can show that it depends on the cluster's DNS.
+                subjects = [*follow_lookup(finding.lower()), *subjects]
+            visited: list[Subject] = []
+            chain = self._follow(subjects, visited)
+            steps = filter(None, map(self._steps.get, visited))
+            unread = [note for step in steps for note in step.unread][:1]
+            if unread and not chain:
+                chain = [Step(finding.where or visited[0].name, has_failed=False)]
+            return self._describe(finding, chain, unread) if chain else None
         except (InconclusiveError, ParseError):
             # The checks themselves report that the API does not answer.
             return None
@@ -107,7 +120,7 @@ class ObjectExaminer:
             note = f"not examined: a bug in this suite, please report it ({type(error).__name__})"
             return Explanation(finding.where, examined=(note,), chain=(finding.where,))
 
-    def _follow(self, subjects: Iterable[Subject], visited: set[Subject]) -> list[Step]:
+    def _follow(self, subjects: Iterable[Subject], visited: list[Subject]) -> list[Step]:
         """Return the chain of the first of these subjects that has failed or leads to a failure."""
         for subject in subjects:
             # The subjects on a host are left to `examine_nodes`.
@@ -115,7 +128,7 @@ class ObjectExaminer:
                 continue
             if subject in visited or len(visited) >= _MAX_VISITS:
                 continue
-            visited.add(subject)
+            visited.append(subject)
             if step := self._examine(subject):
                 rest = self._follow(step.leads, visited)
                 if rest or step.has_failed or step.quotes:
@@ -127,22 +140,24 @@ class ObjectExaminer:
         if subject not in self._steps:
             self._steps[subject] = None
             with suppress(InconclusiveError, ParseError):
-                self._steps[subject] = _EXAMINERS[subject.kind](self.reader, subject.name)
+                self._steps[subject] = _examine_subject(self.reader, subject)
             if self.reader.usage.is_exhausted:
                 self._incomplete.add(subject)
         return self._steps[subject]
 
-    def _describe(self, finding: Finding, chain: Sequence[Step]) -> Explanation:
+    def _describe(
+        self, finding: Finding, chain: Sequence[Step], unread: Sequence[str]
+    ) -> Explanation:
         """Return what a chain shows, starting with its end."""
         *effects, end = chain
         # The error of the nearest effect shows that it really depends on the end of the chain.
         earlier = [quote for step in effects for quote in step.quotes[:1]]
-        quotes = [*end.quotes[:2], *earlier[-1:]]
+        quotes = [*end.quotes[: end.max_quotes], *earlier[-1:]]
         # A Service, its workload and its pod count as one link, which is named after the pod.
         labels = list(
             {step.causes or step.label: step.label for step in chain if step.label}.values()
         )
-        notes = list(end.notes)
+        notes = [*end.notes, *unread]
         if len(labels) > 1:
             notes.insert(0, " -> ".join(labels))
         suspect, fix, measured = _find_suspect(chain)
@@ -173,6 +188,13 @@ class ObjectExaminer:
             server=end.host if end.is_server_pod else "",
             hosts=_sanitize(filter(None, (end.host, *mentioned))),
         )
+
+
+def _examine_subject(reader: ObjectReader, subject: Subject) -> Step | None:
+    """Read the subject's sources. A component's log is searched for the subject's detail."""
+    if subject.kind in {Kind.COMPONENT, Kind.CONTROLLER}:
+        return component_steps.examine_component(reader, subject.name, subject.detail)
+    return _EXAMINERS[subject.kind](reader, subject.name)
 
 
 def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[str, ...], set[Precondition]]:

@@ -63,11 +63,11 @@ _BLOCKED: Final = re.compile(
 )
 """Matches the errors that keep a controller from all of its work, whatever their level."""
 
-_CEPH_CLIENT: Final = re.compile(r"^(libceph|rbd)\b|\brbd\d+\b")
+_CEPH_CLIENT: Final = re.compile(r"\blibceph\b|\brbd: |\brbd\d+\b")
 _RBD_DEVICE: Final = re.compile(r"\brbd\d+\b")
-_RBD_IMAGE: Final = re.compile(r"^rbd: image (?:csi-vol-)?(\S+):")
-_RBD_LOCK: Final = re.compile(r"^rbd: .*(\block\b|bl[ao]cklist|watch|object map)")
-_RBD_MAPPED: Final = re.compile(r"^rbd: rbd\d+: capacity ")
+_RBD_IMAGE: Final = re.compile(r"\brbd: image (?:csi-vol-)?(\S+):")
+_RBD_LOCK: Final = re.compile(r"\brbd: .*(\block\b|bl[ao]cklist|watch|object map)")
+_RBD_MAPPED: Final = re.compile(r"\brbd: rbd\d+: capacity ")
 _CEPH_ROUTINE: Final = re.compile(
     r"session established|client\d+ fsid|: loaded |capacity|osd\d+ (up|down|weight|primary)"
     r"|con state open|breaking \w+( map)? lock|mount(ed|ing) (v\d )?filesystem|ending clean mount"
@@ -210,13 +210,13 @@ def reduce_kernel_log(
     devices = _RBD_DEVICE.findall(error)
 
     def is_relevant(line: Line) -> bool:
-        if image := _RBD_IMAGE.match(line.key):
+        if image := _RBD_IMAGE.search(line.key):
             return any(handle.endswith(image[1]) for handle in handles)
         if device := _RBD_DEVICE.search(line.key):
             if devices:
                 return device[0] in devices
             # The error of a failed mapping does not say which device the image would have had.
-            is_mapping = "map failed" in error and bool(_RBD_LOCK.match(line.key))
+            is_mapping = "map failed" in error and bool(_RBD_LOCK.search(line.key))
             return line in since_mapping and (is_only_user or is_mapping)
         return line in since_mapping and ("osd" in line.key or line in since_login)
 

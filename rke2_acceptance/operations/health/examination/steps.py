@@ -192,14 +192,21 @@ def is_chart_in_use(reader: ObjectReader, step: Step, workload: str) -> bool:
     return "upgrade failed" in step.error_text or main_workload in reader.pods_by_workload
 
 
+def follow_lookup(error: str) -> Iterator[Subject]:
+    """Yield the cluster's DNS if an error in lower case says that a lookup got no answer."""
+    if match := _DNS_ERROR.search(error):
+        yield Subject(Kind.DNS, "".join(match.groups("")))
+
+
 def follow_error(reader: ObjectReader, step: Step, workload: str = "") -> Iterator[Subject]:
     """Yield what the step's error says it depends on.
 
     A name in the error only selects among the listed objects. It is never sent anywhere.
     """
     text = step.error_text
-    if match := _DNS_ERROR.search(text):
-        yield Subject(Kind.DNS, "".join(match.groups("")))
+    # The kubelet pulls images with the node's own resolver.
+    if not ("pull" in text and "image" in text):
+        yield from follow_lookup(text)
     if match := _SERVICE_HOST.search(text):
         yield Subject(Kind.SERVICE, f"{match[2]}/{match[1]}")
     if HELM_JOB_PREFIX in workload and _MISSING_CRD.search(text):

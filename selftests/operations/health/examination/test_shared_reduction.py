@@ -59,6 +59,7 @@ NOT_QUOTED = {
     "an error during the start": [FORBIDDEN, klog("I", "Started provisioner controller")],
     "a single error that the program survived": [OF_PROGRAM, ROUTINE],
     "a routine conflict": [argocd("root", "the object has been modified")],
+    "a replica that is not the leader": [klog("I", "failed to acquire lease a/b")] * 2,
     "an empty log": [],
 }
 
@@ -79,6 +80,7 @@ BAD_KEY = "libceph: secret too big 32"
 CLOSED = "libceph: mon0 (1)192.0.2.1:6789 socket closed (con state V1_BANNER)"
 OWN_IMAGE = "rbd: image csi-vol-aaaa: image uses unsupported features: 0x40"
 BAD_WRITE = "rbd: rbd1: write result -108"
+NO_LOCK = "rbd: rbd0: failed to blocklist client1: -13"
 MAPPED = "rbd: rbd0: capacity 1073741824 features 0x1"
 
 
@@ -90,6 +92,7 @@ MAPPED = "rbd: rbd0: capacity 1073741824 features 0x1"
         ([OWN_IMAGE, OWN_IMAGE.replace("aaaa", "bbbb"), MAPPED], "map failed", [OWN_IMAGE]),
         ([BAD_KEY, MAPPED], "map failed", []),
         ([CLOSED, "libceph: mon1 (1)192.0.2.2:6789 session established"], "map failed", []),
+        (["rbd: rbd0: breaking header lock owned by client1", NO_LOCK], "map failed", [NO_LOCK]),
         ([BAD_WRITE], "map failed", []),
         ([BAD_WRITE], "mkfs /dev/rbd10 failed", []),
         ([BAD_WRITE], "mkfs /dev/rbd1 failed", [BAD_WRITE]),

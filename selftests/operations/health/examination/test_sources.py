@@ -4,10 +4,10 @@ from datetime import timedelta
 from unittest.mock import patch
 
 import pytest
-from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.known_causes import Topic, load_known_lines
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.lab.model.host import JournalEntry
 from rke2_acceptance.operations.health.examination import object_reader
 from rke2_acceptance.operations.health.examination.chains import ObjectExaminer

@@ -17,7 +17,7 @@ class Kind(StrEnum):
     DELETION = auto()
     """A workload whose pods do not terminate."""
     COMPONENT = auto()
-    """The static pods of a part of the control plane, such as `kube-scheduler`."""
+    """A part of the platform, such as `kube-scheduler`, whose work is not done. It may be Ready."""
     SERVICE = auto()
     API_SERVICE = auto()
     CLAIM = auto()
@@ -32,8 +32,6 @@ class Kind(StrEnum):
     """What the rules on state find about the named node."""
     DNS = auto()
     """The cluster's DNS, which has not resolved the given name."""
-    CONTROLLER = auto()
-    """A platform workload that has not done its work, although its pods may be Ready."""
     KEEPALIVED = auto()
     """keepalived on the named server."""
     RKE2 = auto()

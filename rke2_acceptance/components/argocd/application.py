@@ -265,7 +265,11 @@ def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
         last_sync = application.operation
         resources = application.status.resources
         differing = [str(item) for item in resources if item.sync == "OutOfSync"]
-        finding = Finding(f"{application} is {state}", expected="expected Synced")
+        has_reason = errors or (last_sync and last_sync.failed)
+        subjects = [] if has_reason else [get_controller_subject(application)]
+        finding = Finding(
+            f"{application} is {state}", expected="expected Synced", subjects=subjects
+        )
         finding = identify(finding, differing)
         yield explain_sync(finding, last_sync) if last_sync and not errors else finding
     elif (
@@ -345,7 +349,7 @@ def _check_status_is_recent(
 
 def get_controller_subject(application: Application) -> Subject:
     """Return what to examine if the Application is not compared, synced or healed."""
-    return Subject(Kind.CONTROLLER, "argocd-application-controller", application.metadata.name)
+    return Subject(Kind.COMPONENT, "argocd-application-controller", application.metadata.name)
 
 
 def controller_logs_command(cluster: Cluster) -> str:

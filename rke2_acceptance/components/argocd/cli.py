@@ -224,7 +224,7 @@ class ArgoCdCli(Observer):
                 f"--tail=50"
             ),
             may_be_effect=True,
-            subjects=[Subject(Kind.CONTROLLER, "argocd-server")],
+            subjects=[Subject(Kind.COMPONENT, "argocd-server")],
         )
 
 

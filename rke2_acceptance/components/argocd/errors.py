@@ -6,15 +6,20 @@ from typing import Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.known_causes import normalize_line
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 
 
 class KnownError(NamedTuple):
-    """A class of errors. The pattern is searched for in the message in lower case."""
+    """A class of errors. The pattern is searched for in the message in lower case.
+
+    If the message may lack the reason, `component` names the workload whose log has it.
+    """
 
     pattern: str
     meaning: str
     repair: str
+    component: str = ""
 
 
 CREDENTIAL_REFUSED: Final = KnownError(
@@ -36,23 +41,27 @@ COMPARISON_ERRORS: Final = (
         "Argo CD cannot use its Redis",
         "Check that argocd-redis is Ready, that NetworkPolicies allow port 6379, and that all of "
         "Argo CD's pods have started since its password last changed.",
+        component="argocd-redis",
     ),
     KnownError(
         r"code = unavailable|repo client",
         "argocd-repo-server is unreachable",
         "Check that argocd-repo-server is Ready. If it is, check DNS, the pod network, and that "
         "NetworkPolicies let Argo CD's other pods reach it on port 8081.",
+        component="argocd-repo-server",
     ),
     KnownError(
         r"code = deadlineexceeded",
         "argocd-repo-server does not answer in time",
         "Find out from the log of argocd-repo-server whether it waits for Git, renders slowly or "
         "gets no requests. Then repair that connection, or give it more CPU and memory.",
+        component="argocd-repo-server",
     ),
     KnownError(
         r"helm (pull|dependency build|repo add|registry login)\b",
         "a Helm chart cannot be fetched",
         "Check the chart's address, version and credential, and DNS and egress from the cluster.",
+        component="argocd-repo-server",
     ),
     CREDENTIAL_REFUSED,
     KnownError(
@@ -71,6 +80,7 @@ COMPARISON_ERRORS: Final = (
         r'|connection re(set|fused)|proxyconnect|": (unexpected )?eof\b',
         "the Git server is unreachable from argocd-repo-server",
         "Check the Git server, and DNS and egress from the cluster.",
+        component="argocd-repo-server",
     ),
     KnownError(
         r"app path does not exist|unable to resolve .* to a commit sha",
@@ -128,5 +138,7 @@ def add_known_error(finding: Finding, error: KnownError | None) -> Finding:
     if error is None:
         return finding
     return finding.copy_with(
-        observed=f"{finding.observed}: {error.meaning}", hint=Fix(error.repair, Effect.CHANGES_ETCD)
+        subjects=(Subject(Kind.COMPONENT, error.component),) if error.component else (),
+        observed=f"{finding.observed}: {error.meaning}",
+        hint=Fix(error.repair, Effect.CHANGES_ETCD),
     )

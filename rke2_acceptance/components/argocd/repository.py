@@ -203,7 +203,7 @@ def _describe_failure(error: str, cluster: Cluster) -> Finding:
         "the repository's connection is Failed",
         details=[quote_error(error)] if error else [],
         hint=Diagnose(logs),
-        subjects=[Subject(Kind.CONTROLLER, "argocd-repo-server")],
+        subjects=[Subject(Kind.COMPONENT, "argocd-repo-server")],
     )
     finding = identify(finding, [mask_counters(error)])
     known = find_known_error(error, COMPARISON_ERRORS)
@@ -246,7 +246,7 @@ def _check_connection_is_recent(
             details=[quote_error(state.message)] if state.message else [],
             identity=[f"{message}: {mask_counters(state.message)}"],
             hint=Diagnose(f"{logs}/argocd-repo-server"),
-            subjects=[Subject(Kind.CONTROLLER, "argocd-repo-server")],
+            subjects=[Subject(Kind.COMPONENT, "argocd-repo-server")],
         )
     elif (attempted_at := json_models.parse_optional_time(state.attempted_at)) is None:
         yield Finding(

@@ -122,7 +122,7 @@ def _check_node_allocations(
             may_be_effect=True,
             subjects=[
                 Subject(Kind.NETWORK, name),
-                Subject(Kind.CONTROLLER, "cilium-operator", name),
+                Subject(Kind.COMPONENT, "cilium-operator", name),
             ],
         )
     for node in cilium_nodes.values():
@@ -131,7 +131,7 @@ def _check_node_allocations(
             Finding,
             where=name,
             hint=Diagnose(OPERATOR_LOGS),
-            subjects=[Subject(Kind.CONTROLLER, "cilium-operator", name)],
+            subjects=[Subject(Kind.COMPONENT, "cilium-operator", name)],
         )
         if node.name not in expected_names:
             yield Finding(

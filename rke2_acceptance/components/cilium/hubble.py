@@ -110,7 +110,7 @@ def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:
             cause=message,
             symptom_of=[Cause.HUBBLE_RELAY],
             may_be_effect=not is_forbidden,
-            subjects=() if is_forbidden else [Subject(Kind.CONTROLLER, "hubble-relay")],
+            subjects=() if is_forbidden else [Subject(Kind.COMPONENT, "hubble-relay")],
         )
         raise InconclusiveError(finding)
     # Messages show only the `hubble` command. The whole script is in the evidence.
@@ -303,7 +303,7 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 "hubble-relay reports that it is not healthy",
                 hint=Diagnose(_RELAY_LOGS),
                 may_be_effect=True,
-                subjects=[Subject(Kind.CONTROLLER, "hubble-relay")],
+                subjects=[Subject(Kind.COMPONENT, "hubble-relay")],
             ),
         )
     if status.connected is None:
@@ -328,7 +328,7 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 diagnose=[hint],
                 fix=[get_repair("H25.hubble-port")],
                 may_be_effect=True,
-                subjects=[Subject(Kind.CONTROLLER, "hubble-relay")],
+                subjects=[Subject(Kind.COMPONENT, "hubble-relay")],
             ),
         )
     if status.connected < node_count:
@@ -337,7 +337,7 @@ def check_relay_reaches_all_nodes(status: HubbleStatus, cluster: Cluster) -> Fin
                 f"{message} of {node_count} nodes and does not know the others",
                 hint=Diagnose(hint),
                 may_be_effect=True,
-                subjects=[Subject(Kind.CONTROLLER, "hubble-relay")],
+                subjects=[Subject(Kind.COMPONENT, "hubble-relay")],
             ),
         )
     if status.connected > node_count:
@@ -402,7 +402,7 @@ def check_flow_count_grows(
     finding = Finding(
         message,
         hint=Diagnose(f"hubble observe --last 20; {AGENT_LOGS}"),
-        subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
+        subjects=[Subject(Kind.COMPONENT, "cilium-agent")],
     )
     return (identify(finding, summary="hubble-relay's flow count does not rise"),)
 
@@ -438,7 +438,7 @@ def check_flows_observed(flows: Flows, registered: NodeList) -> Findings:
             message,
             details=flows.gaps,
             hint=Diagnose(hint),
-            subjects=[Subject(Kind.CONTROLLER, "cilium-agent")],
+            subjects=[Subject(Kind.COMPONENT, "cilium-agent")],
         )
         return (identify(finding, flows.missing_nodes),)
     message = f"no flow of {len(flows.flows)} has a verdict and the identity of both ends"

@@ -112,7 +112,7 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
             message,
             OPERATOR_LOGS,
             symptom_of=(node_cause(node),),
-            subjects=[Subject(Kind.CONTROLLER, "cilium-operator", node)],
+            subjects=[Subject(Kind.COMPONENT, "cilium-operator", node)],
         )
     networks = sorted(
         (
@@ -135,7 +135,7 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
                 node,
                 message,
                 OPERATOR_LOGS,
-                subjects=[Subject(Kind.CONTROLLER, "cilium-operator", node)],
+                subjects=[Subject(Kind.COMPONENT, "cilium-operator", node)],
             )
 
 

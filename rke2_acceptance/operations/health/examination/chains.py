@@ -53,7 +53,6 @@ _EXAMINERS: Final[dict[Kind, Callable[[ObjectReader, str], Step | None]]] = {
     Kind.RESTARTS: workload_steps.examine_restarts,
     Kind.DELETION: workload_steps.examine_deletion,
     Kind.COMPONENT: component_steps.examine_component,
-    Kind.CONTROLLER: component_steps.examine_component,
     Kind.DNS: component_steps.examine_dns,
     Kind.KEEPALIVED: component_steps.examine_keepalived,
     Kind.SERVICE: workload_steps.examine_service,
@@ -102,7 +101,7 @@ class ObjectExaminer:
         """Return the explanation of a finding, or None if nothing is known beyond it."""
         try:
             subjects = list_subjects(finding)
-            if any(subject.kind in {Kind.COMPONENT, Kind.CONTROLLER} for subject in subjects):
+            if any(subject.kind is Kind.COMPONENT for subject in subjects):
                 # A quoted error of a program can show that it depends on the cluster's DNS.
                 subjects = [*follow_lookup(finding.lower()), *subjects]
             visited: list[Subject] = []
@@ -192,7 +191,7 @@ class ObjectExaminer:
 
 def _examine_subject(reader: ObjectReader, subject: Subject) -> Step | None:
     """Read the subject's sources. A component's log is searched for the subject's detail."""
-    if subject.kind in {Kind.COMPONENT, Kind.CONTROLLER}:
+    if subject.kind is Kind.COMPONENT:
         return component_steps.examine_component(reader, subject.name, subject.detail)
     return _EXAMINERS[subject.kind](reader, subject.name)
 

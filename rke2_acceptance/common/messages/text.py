@@ -168,11 +168,16 @@ def elide_error(text: str, limit: int, head_percent: int = 40) -> str:
     """Shorten a redacted error like `elide_middle`, but keep the first object that it names."""
     shortened = elide_middle(text, limit, head_percent)
     name = _OBJECT_NAME.search(text) if len(text) > limit else None
-    if name is None or name[0] in shortened:
+    if name is None or name[0] in drop_cut_words(shortened):
         return shortened
     head = text[: min(name.start(), limit // 6)].rpartition(" ")[0]
     rest = elide_middle(text[name.start() :], limit - len(head) - len(" … "), head_percent=55)
     return f"{head} … {rest}"
+
+
+def drop_cut_words(text: str) -> str:
+    """Return a shortened text without the parts of words that touch an ellipsis."""
+    return re.sub(r"(?<!\S)\S*…\S*", "…", text)
 
 
 def elide_middle(text: str, limit: int, head_percent: int = 40) -> str:

@@ -44,7 +44,7 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.common.messages.text import elide_error, redact_start
+from rke2_acceptance.common.messages.text import drop_cut_words, elide_error, redact_start
 from rke2_acceptance.components.nodes.pins import format_pin_hint
 
 if TYPE_CHECKING:
@@ -103,7 +103,9 @@ def quote_error(message: str) -> str:
     Each layer of Argo CD adds a prefix, so the cause comes last.
     """
     text = _ERROR_PREFIXES.sub("", redact_start(message, len(message))).strip()
-    return excerpt(elide_error(text, _MAX_ERROR_LENGTH, head_percent=48))
+    if len(text) > _MAX_ERROR_LENGTH:
+        text = drop_cut_words(elide_error(text, _MAX_ERROR_LENGTH, head_percent=48))
+    return excerpt(text)
 
 
 def find_fatal_message(stderr: str) -> str:

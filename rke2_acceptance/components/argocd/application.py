@@ -349,7 +349,7 @@ def _check_status_is_recent(
 
 def get_controller_subject(application: Application) -> Subject:
     """Return what to examine if the Application is not compared, synced or healed."""
-    return Subject(Kind.COMPONENT, "argocd-application-controller", application.metadata.name)
+    return Subject(Kind.COMPONENT, "argocd-application-controller", application.name)
 
 
 def controller_logs_command(cluster: Cluster) -> str:

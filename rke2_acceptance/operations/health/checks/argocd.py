@@ -185,7 +185,7 @@ def _describe_stale_status(ctx: HealthContext, application: Application) -> Find
         symptom_of=(ETCD_NOSPACE_CAUSE,),
         subjects=[
             Subject(Kind.WORKLOAD, f"{namespace}/{APPLICATION_CONTROLLER}"),
-            Subject(Kind.COMPONENT, APPLICATION_CONTROLLER, application.metadata.name),
+            Subject(Kind.COMPONENT, APPLICATION_CONTROLLER, application.name),
         ],
     )
 

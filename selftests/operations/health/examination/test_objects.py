@@ -191,7 +191,7 @@ CHAINS = {
             log("app=app", f'level=info msg="{NO_PERMISSION}"'),
             event("Pod", "app", "Unhealthy", "Readiness probe failed: BGP not established with a"),
         ],
-        "Open TCP 179",
+        "TCP 179 is open",
     ),
     "a kube-proxy that is Ready": (
         [*crash(DNS, NO_API), log("component=kube-proxy")],

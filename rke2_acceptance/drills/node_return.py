@@ -99,9 +99,9 @@ def check_node_returned(node: Node, state: NodeState, expected: Collection[str])
         observed = f"{node.name} did not return after the drill"
     unit = get_rke2_unit_name(node).removesuffix(".service")
     own_hint = "" if name in SERVICES else causes[0].hint
-    subjects = [Subject(Kind.RKE2, node.name)]
-    if name not in SERVICES:
-        subjects.append(Subject(Kind.NETWORK if name in PODS else Kind.NODE, node.name))
+    subjects = [Subject(Kind.NETWORK if name in PODS else Kind.RKE2, node.name)]
+    if name == NODE_OBJECT:
+        subjects.append(Subject(Kind.NODE, node.name))
     finding = Finding(
         observed,
         where=node.name,

@@ -6,20 +6,22 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.findings import Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Fix, Level, split_into_findings
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.explanations import (
+    CAUSES,
     EXPLANATIONS,
     Explanation,
     get_health_code,
@@ -30,7 +32,7 @@ from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.findings import Finding
@@ -43,6 +45,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run_state import RunState
 
 _WAIT_INTERVAL_SECONDS: Final = 30.0
+_NO_REPAIR: Final = Fix(
+    "No repair is offered during a FREEZE or while a drill's undo is open. See "
+    "`rke2-acceptance status` first.",
+    Effect.HARMLESS,
+)
 
 
 def _list_subjects(finding: Finding, *kinds: Kind) -> list[Subject]:
@@ -54,10 +61,19 @@ def _list_subjects(finding: Finding, *kinds: Kind) -> list[Subject]:
 
 @dataclass
 class Examiner:
-    """Examines the failed nodes and objects of one run. A run without failures imports no more."""
+    """Examines the failed nodes and objects of one run. A run without failures imports no more.
+
+    Attributes:
+        has_open_undo: Returns whether the log has a FREEZE or another open undo.
+        failed_drills: The drills that are examined at the end of the run.
+        drill_explanations: What was found for each of them, as the `run-end` line stores it.
+    """
 
     run: RunState
     clock: Clock = time.monotonic
+    has_open_undo: Callable[[], bool] = lambda: False
+    failed_drills: list[GateAttempt] = field(default_factory=list)
+    drill_explanations: dict[str, Any] = field(default_factory=dict)
     _health_results: dict[str, Explanation] = field(default_factory=dict)
     _hanging_nodes: set[str] = field(default_factory=set)
     _objects: ObjectExaminer | None = None
@@ -83,19 +99,42 @@ class Examiner:
         if warnings := list_warnings_to_examine(attempt.facts):
             self._record(attempt, self._examine_objects(warnings, self.run.client))
 
+    def explain_failed_drills(self) -> None:
+        """Examine the failed drills. Call this only after their undos and their verdicts."""
+        from rke2_acceptance.session.cause_matching import has_split_etcd
+
+        self.run.client.clear_cache()
+        for attempt in self.failed_drills:
+            # The end of the run must be logged whatever happens here.
+            with suppress(Exception):
+                findings = split_into_findings(*attempt.errors.values())
+                rows = self._explain_gate(attempt, findings, is_inconclusive=False)
+                if has_split_etcd(findings):
+                    rows = [msgspec.structs.replace(row, fix=()) for row in rows]
+                if rows:
+                    self.drill_explanations[attempt.key] = self._serialize(attempt, rows)
+
     def _record(self, attempt: GateAttempt, explanations: Sequence[Explanation]) -> None:
         """Store the explanations in the attempt's facts, if there are any."""
+        if explanations:
+            attempt.facts[EXPLANATIONS] = self._serialize(attempt, explanations)
+
+    def _serialize(self, attempt: GateAttempt, explanations: Sequence[Explanation]) -> Any:
+        """Return the explanations as the log stores them, with the repairs that may be offered."""
         from rke2_acceptance.operations.health.advice import refer_to_role
         from rke2_acceptance.session.gate_advice import is_bringing_up
 
         is_bring_up = is_bringing_up(self.run, attempt)
+        # An open restore has already replaced the repairs with its own advice.
+        has_open_undo = self.has_open_undo() and not self._has_open_restore()
         rows = []
         for row in explanations:
             nodes = [row.node, *row.hosts[:1]]
             fix = refer_to_role(row.fix, self.run.cluster, nodes, is_bring_up=is_bring_up)
+            if fix and has_open_undo:
+                fix = (_NO_REPAIR,)
             rows.append(msgspec.structs.replace(row, fix=fix))
-        if rows:
-            attempt.facts[EXPLANATIONS] = serialize_explanations(rows)
+        return serialize_explanations(rows)
 
     def explain_wait(self) -> None:
         """Now and then, examine the node for which a gate is waiting, and print a new cause."""
@@ -142,6 +181,9 @@ class Examiner:
             # An examination must never change a verdict. Without it, each gate keeps its card.
             with suppress(Exception):
                 findings, explanations = self._cause_finder.link(attempt, error)
+            for cause in attempt.facts.get(CAUSES, ()):
+                if cause.get("hint_label") == "fix" and self.has_open_undo():
+                    cause["look"] = str(_NO_REPAIR)
         if findings:
             is_inconclusive = isinstance(error, InconclusiveError)
             further = self._explain_gate(attempt, findings, is_inconclusive=is_inconclusive)
@@ -158,11 +200,11 @@ class Examiner:
     ) -> list[Explanation]:
         """Explain the subjects of a gate's findings, and the nodes that the gate is about."""
         gate = attempt.gate
-        # A restore gives its own advice.
+        # A restore, a preflight and the like give their own advice.
         if find_run_kind([gate.id]) and not gate.examines_nodes:
             return []
         explanations = self._examine_for_gate(attempt, findings, is_inconclusive=is_inconclusive)
-        if is_inconclusive or gate.is_custom:
+        if is_inconclusive or gate.is_custom or gate.drill:
             findings = [finding for finding in findings if finding.subjects]
         if not findings:
             return explanations
@@ -173,8 +215,11 @@ class Examiner:
         if not gate.examines_nodes:
             further += examiner._examine_failed_nodes([row for row in coded if row.code])
         graph = self.run.graph
-        # The steps of a roll are not in the graph, and can always use the API.
-        if gate.phase not in graph.steps or graph.rules.has_api_access(gate.phase):
+        # The steps of a roll are not in the graph, and a drill may be repeated on a whole cluster.
+        is_early = gate.phase in graph.steps and not graph.rules.has_api_access(gate.phase)
+        if is_early and not gate.drill:
+            coded = [finding for finding in coded if _list_subjects(finding, Kind.KEEPALIVED)]
+        if coded:
             further += examiner._examine_objects(coded, RefreshingClient(self.run.client))
         return explanations + [row for row in further if row.logged or row.suspect]
 

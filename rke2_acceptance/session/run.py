@@ -17,6 +17,7 @@ from rke2_acceptance.records.applylog.declarations import (
 )
 from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT
 from rke2_acceptance.records.applylog.errors import LedgerError
+from rke2_acceptance.records.applylog.explanations import EXPLANATIONS
 from rke2_acceptance.records.applylog.liveness import RunLock
 from rke2_acceptance.records.applylog.record import (
     API_IDENTITY_PREFIX,
@@ -67,7 +68,7 @@ class Run(RunState):
 
     def __post_init__(self) -> None:
         self.liveness, self.recorder = RunLock(self.ledger.folder, self.ledger.run), Recorder(self)
-        self.examiner = Examiner(self)
+        self.examiner = Examiner(self, has_open_undo=self._has_open_undo)
         self.log_holder = LogHolder(self)
 
     def unlock(self) -> None:
@@ -263,6 +264,8 @@ class Run(RunState):
             attempt.facts.pop(REFUSED_FACT, None)
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
+        if attempt.gate.drill and record.verdict in {Verdict.FAIL, Verdict.UNKNOWN}:
+            self.examiner.failed_drills.append(attempt)
         # A user's drill can be refused on one node after it has disrupted another.
         has_caused_fault = self.drill_activity and self.drill_activity.has_confirmed_fault
         if (attempt.has_started_drill or has_caused_fault) and record.verdict not in {
@@ -301,14 +304,18 @@ class Run(RunState):
         self.write_log(LineKind.GATE, identity=self.identity, **record.to_fields())
         return record
 
-    def is_stopped_by_open_undo(self) -> bool:
-        """Return whether this run has gates or drills, and a drill's change may remain."""
-        if all(gate.is_custom and not gate.drill for gate, _, _ in self.selected):
-            return False
+    def _has_open_undo(self) -> bool:
+        """Return whether the log has a FREEZE or another open undo, or cannot be read."""
         try:
             return bool(list_due_undos(self.read_log_with_running_drills()))
         except LedgerError:
             return True
+
+    def is_stopped_by_open_undo(self) -> bool:
+        """Return whether this run has gates or drills, and a drill's change may remain."""
+        if all(gate.is_custom and not gate.drill for gate, _, _ in self.selected):
+            return False
+        return self._has_open_undo()
 
     def read_log_with_running_drills(self) -> LogState:
         """Return the log's state, in which other runs' live drills do not look like killed ones."""
@@ -334,6 +341,8 @@ class Run(RunState):
         )
         totals = {verdict.value: counts[verdict] for verdict in Verdict if counts[verdict]}
         optional_fields = {"not_due": self.not_due} if self.not_due else {}
+        if self.examiner.drill_explanations:
+            optional_fields[EXPLANATIONS] = self.examiner.drill_explanations
         self.recorder.write_end(status=status, verdicts=totals, **optional_fields)
         if self.phase is not None or self.identity:
             self.send_log_anchor()

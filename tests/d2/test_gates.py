@@ -12,12 +12,14 @@ from rke2_acceptance.api import (
     gate,
     require_no_findings,
 )
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.endpoints import check_ciliumnodes, summarize_pod_cidrs
 from rke2_acceptance.components.nodes.readiness import (
     StableReadinessCheck,
     check_no_unexpected_nodes,
     check_nodes_match_inventory,
+    list_pressure_warnings,
 )
 from rke2_acceptance.components.nodes.units import (
     check_all_units_running,
@@ -87,6 +89,7 @@ def test_all_nodes_are_ready_and_stay_so(
         check_softly(check_all_units_running, states)
 
     assert_once_node_is_ready(check, wait, cluster, "all nodes are Ready")
+    record_warnings(record, list_pressure_warnings(nodes.via_api(), cluster.nodes))
     require_no_findings(check_nodes_match_inventory(nodes.via_api(), cluster.nodes, cluster))
     assert_rke2_stays_up(units, wait, cluster)
     record(

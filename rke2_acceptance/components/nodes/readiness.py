@@ -32,6 +32,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     PermanentFinding,
     ProvisionalFinding,
     combine_findings,
@@ -432,6 +433,22 @@ def _list_inconclusive_reasons(heartbeats: Iterable[Heartbeat], limits: Limits) 
 def _format_time(moment: datetime | None) -> str:
     """Format a UTC time in ISO 8601, or say that the time is unknown."""
     return f"{moment:%Y-%m-%dT%H:%M:%SZ}" if moment else "an unknown time"
+
+
+def list_pressure_warnings(registered_nodes: NodeList, nodes: Iterable[Node]) -> list[Finding]:
+    """Return a warning for each node that is short of disk space, memory or process IDs."""
+    return [
+        Finding(
+            f"{node.name} has the condition {condition}, so it may refuse or evict pods",
+            where=node.name,
+            hint=Diagnose(f"kubectl describe node {node.name}"),
+            level=Level.WARN,
+        )
+        for node in nodes
+        if (registered := registered_nodes.find_node(node.name))
+        for condition in ("DiskPressure", "MemoryPressure", "PIDPressure")
+        if registered.status.find(condition, "True")
+    ]
 
 
 def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) -> Findings:

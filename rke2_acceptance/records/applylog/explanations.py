@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 import msgspec
@@ -10,10 +11,20 @@ import msgspec
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.records.applylog.legacy_text import infer_explained_nodes
-from rke2_acceptance.records.applylog.record import GateRecord, list_or_empty
+from rke2_acceptance.records.applylog.record import (
+    GateRecord,
+    LineKind,
+    LogLine,
+    dict_or_empty,
+    list_or_empty,
+)
+from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX
 
 EXPLANATIONS: Final = "explanations"
-"""The key in the `facts` of a gate or a check that holds its explanations."""
+"""The key in the `facts` of a gate or a check that holds its explanations.
+
+Those of drills are in the field of this name in the `run-end` line.
+"""
 CAUSES: Final = "causes"
 """The key in the `facts` of a gate that holds the faults that explain its findings."""
 
@@ -101,6 +112,28 @@ def _fill_in_nodes(row: Explanation) -> Explanation:
         return row
     failed_node, server = infer_explained_nodes(row.chain[0], row.node)
     return msgspec.structs.replace(row, failed_node=failed_node, server=server)
+
+
+def attach_drill_explanations(
+    records: Iterable[GateRecord], lines: Iterable[LogLine]
+) -> list[GateRecord]:
+    """Return the records, giving each drill and undo what was examined after its verdict."""
+    by_run = {
+        line.run: dict_or_empty(line.fields.get(EXPLANATIONS))
+        for line in lines
+        if line.kind is LineKind.RUN_END
+    }
+
+    def attach(record: GateRecord) -> GateRecord:
+        rows = [
+            row
+            for key, logged in by_run.get(record.run or "", {}).items()
+            if key == record.key or key.partition("[")[0] + UNDO_SUFFIX == record.gate
+            for row in list_or_empty(logged)
+        ]
+        return replace(record, facts={**record.facts, EXPLANATIONS: rows}) if rows else record
+
+    return list(map(attach, records))
 
 
 def get_health_code(finding: Finding) -> str:

@@ -15,7 +15,11 @@ from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.explanations import CAUSES, get_explanations
+from rke2_acceptance.records.applylog.explanations import (
+    CAUSES,
+    attach_drill_explanations,
+    get_explanations,
+)
 from rke2_acceptance.records.applylog.legacy_text import list_finding_entries
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import UNDO_SUFFIX, build_drill_history
@@ -197,7 +201,9 @@ def build_problem_cards(
         for record in records
         if (record.gate.removesuffix(UNDO_SUFFIX), record.run) not in covered
     ]
-    cards += _build_failure_cards(remaining, log, warnings_from)
+    cards += _build_failure_cards(
+        attach_drill_explanations(remaining, log.lines), log, warnings_from
+    )
     blocked = [record for record in remaining if record.verdict is Verdict.BLOCKED]
     if blocked and not cards:
         cards.append(_build_blocked_card(blocked, log))
@@ -464,6 +470,7 @@ def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
     servers = history.get_nodes_by_role(log.lines, log.latest_records).get("control-plane")
     rows = {
         "why": [format_finding_headline(get_record_findings(record)[0])],
+        "logged": _explain_undo({}, undo, log).get("logged", [])[:1],
         "state": _describe_frozen_state(replace(undo, gate=drill), log),
         **gates.FREEZE_ADVICE.rows,
         "seal": [f"a server cannot start with sealed-* or reset-* in {_SEAL_DIR}"],
@@ -504,10 +511,18 @@ def _build_undo_card(undo: GateRecord, log: LogState) -> Card:
         CardStatus.UNDO_FAILED if undo.verdict is Verdict.FAIL else CardStatus.UNDO_NOT_CONFIRMED,
         undo.gate.removesuffix(UNDO_SUFFIX),
         headline,
-        rows,
+        _explain_undo(rows, undo, log),
         records=[undo],
         follow_up={"first": first, "next": [command]},
     )
+
+
+def _explain_undo(
+    rows: dict[str, list[str]], undo: GateRecord, log: LogState
+) -> dict[str, list[str]]:
+    """Return the rows with what was examined. The undo's own steps remain the only repair."""
+    records = attach_drill_explanations([undo], log.lines)
+    return explain_gate_rows(rows, records) | {"fix": rows.get("fix", [])}
 
 
 def _list_own_drill_failures(undo: GateRecord, log: LogState) -> list[GateRecord]:

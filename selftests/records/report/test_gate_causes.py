@@ -67,7 +67,9 @@ def shared_lab(tmp_path_factory):
 def run_gates(shared_lab, tmp_path, tmp_path_factory):
     """Return a function that applies faults, runs gates in this process and returns the cards."""
 
-    def run_on(lab, keys, *faults, changes=(), read_log=LogState, verdicts=None):
+    def run_on(
+        lab, keys, *faults, changes=(), read_log=LogState, verdicts=None, has_open_undo=False
+    ):
         lab.reset()
         command_log = lab.lab.world.log
         lab.apply({"faults": list(faults)}, *changes)
@@ -80,7 +82,7 @@ def run_gates(shared_lab, tmp_path, tmp_path_factory):
             ledger=SimpleNamespace(folder=tmp_path, run="1", read=read_log),
             verdicts=verdicts or {},
         )
-        examiner = Examiner(state, clock=lambda: 0.0)
+        examiner = Examiner(state, clock=lambda: 0.0, has_open_undo=lambda: has_open_undo)
         records = [run_and_examine(examiner, key) for key in keys]
         return build_problem_cards([record for record in records if record], LogState())
 
@@ -438,3 +440,16 @@ def test_two_unapplied_servers_are_not_called_one_node(run_gates):
     (card,) = run_gates(("C.4",), {"applied-control-planes": 1})
     assert "rke-cp02 and rke-cp03: RKE2 is not installed" in card.headline
     assert "this node" not in get_text(card)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"keepalived-stopped": "rke-cp02"},
+        {"start-fails": {"node": "rke-cp02", "kubelet": "Error: unknown flag: --invented"}},
+    ],
+)
+def test_no_repair_is_offered_while_an_undo_is_open(run_gates, fault):
+    for has_open_undo in (False, True):
+        (card,) = run_gates(("C.1", "C.3[rke-cp02]", "C.4"), fault, has_open_undo=has_open_undo)
+        assert {"No repair is offered" in step for step in card.rows["fix"]} == {has_open_undo}

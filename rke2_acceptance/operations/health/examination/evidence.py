@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -15,10 +15,13 @@ from rke2_acceptance.cluster.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.cluster.queries.host.units import Units
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.cluster.queries.kube.configuration import Secret
+from rke2_acceptance.cluster.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
 from rke2_acceptance.cluster.queries.kube.nodes import (
+    NodeList,
     Nodes,
     RegisteredNode,
     build_node_list_request,
+    parse_nodes,
 )
 from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.cluster.queries.query import Observer, or_unknown
@@ -31,6 +34,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.etcd import find_member_nodes
 from rke2_acceptance.components.etcd.spare_quorum import (
     EtcdState,
@@ -166,7 +170,12 @@ def query_state(ctx: Context, node: Node) -> Query[NodeState]:
         query_paths(ctx.query(Startup), node),
     )
     is_api_ready = readyz is None or (not isinstance(readyz, Unknown) and readyz.ready)
-    return NodeState(unit, is_api_ready, registered, node.paths or paths)
+    state = NodeState(unit, is_api_ready, registered, node.paths or paths)
+    if isinstance(registered, Unknown) and not state.has_started:
+        nodes = yield or_unknown(_query_nodes_on_peer(ctx, node))
+        if not isinstance(nodes, Unknown):
+            registered = nodes.find_node(node.name)
+    return replace(state, registered=registered)
 
 
 def query_evidence(
@@ -314,7 +323,9 @@ def _query_ready_namesake(ctx: Context, node: Node, state: NodeState) -> Query[s
     if is_enabled(startup.values, "with-node-id") or name.lower() == node.name:
         namesake = state.registered
     else:
-        nodes = yield ctx.query(Nodes).via_api.subquery()
+        nodes = yield or_unknown(ctx.query(Nodes).via_api.subquery())
+        if isinstance(nodes, Unknown):
+            nodes = yield _query_nodes_on_peer(ctx, node)
         namesake = nodes.find_node(name.lower())
     return namesake.name if namesake and namesake.is_ready else ""
 
@@ -342,6 +353,16 @@ def _query_node_object(ctx: Context, node: Node) -> Query[RegisteredNode | Unkno
     if cast("BatchClient", ctx.client).get_cached(build_node_list_request(ctx.cluster)):
         return (yield from ctx.query(Nodes).via_api.subquery()).find_node(node.name)
     return (yield from ctx.query(Nodes).node_object.subquery(node))
+
+
+def _query_nodes_on_peer(ctx: Context, node: Node) -> Query[NodeList]:
+    """Return the Nodes through another server's kubectl, the only access before phase E."""
+    peers = [server for server in _list_other_servers(ctx, node) if server.runs_api_server]
+    # A discovered cluster is already queried with a server's own credentials.
+    if ctx.cluster.discovered or not peers:
+        raise InconclusiveError("the API is not available")
+    result = yield build_kubectl_get(ctx.cluster, "nodes", peers[0].name)
+    return parse_kubectl_result(result, parse_nodes)
 
 
 def _get_last_settings(registered: RegisteredNode | Unknown | None) -> ConfigValues | None:

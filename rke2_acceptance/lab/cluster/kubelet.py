@@ -338,6 +338,14 @@ def _finish_reboot_recovery(world: World, node_name: str) -> None:
         world.faults.stuck_taint_nodes.add(node_name)
     if outcome is RebootOutcome.AGENT_DOWN:
         nodes.mark_node_ready(world, world.objects, node_name)
+        for pod in nodes.list_cni_agent_pods(world, node_name):
+            # What a scenario has put into the agent's log becomes the log of its failed start.
+            container = world.containers.get_or_create(
+                world, pod, pod["spec"]["containers"][0]["name"]
+            )
+            container.previous_log = bytearray(container.log)
+            pod_status.mark_pod_crash_looping(pod, world.now())
+            world.objects.put(pod)
     else:
         nodes.start_cni_and_mark_ready(world, node_name)
     agents = set(map(get_object_key, nodes.list_cni_agent_pods(world, node_name)))

@@ -135,6 +135,18 @@ class RowBuffer:
             self._live.show_progress("")
 
 
+def _format_gate_warnings(run: Run, records: Sequence[GateRecord]) -> Iterator[str]:
+    """Yield the first warnings of the runbook's gates, for a quiet run that has no rows."""
+    warnings = [
+        f"{record.gate}: {warning}"
+        for record in records
+        if record.gate in run.graph.procedure.gates
+        for warning in as_list(record.facts.get(WARNINGS))
+    ]
+    for warning in layout.limit_rows(warnings, 3):
+        yield from layout.wrap_text("  warning  ", to_single_line(warning))
+
+
 def _collapse_rows(records: Sequence[GateRecord], total: str) -> list[str]:
     """Return one line such as `PASS  P1 and P2; ATTESTED  P4`, or a count if that is too long."""
     by_verdict = {
@@ -401,6 +413,8 @@ class Screen:
         for record in list_worst_records(summary.records):
             if record.acceptance:
                 yield from layout.wrap_text("note: ", f"{record.gate}: {record.acceptance}")
+        if self._verbose < 0 and not worst.records:
+            yield from _format_gate_warnings(run, summary.records)
         blocked = [record for record in summary.records if record.verdict is Verdict.BLOCKED]
         if (
             blocked

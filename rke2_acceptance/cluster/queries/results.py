@@ -387,11 +387,14 @@ def _inconclusive_error(
 ) -> InconclusiveError:
     """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
     host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
+    command = output.request.command
+    is_shortened = len(command) > _MAX_COMMAND_LENGTH
     return InconclusiveError(
         Finding(
             f"{host}: {observed}",
             where=host,
             details=[detail_line],
+            identity=[f"{host}: {observed}: `{command}` {detail}"] if is_shortened else (),
             hint=hint,
             code=code,
             may_be_effect=not is_refusal,

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 _UUID: Final = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _GENERATED_VALUES: Final = (
     # The id of a run, which is part of the name of everything that a gate creates.
-    r"(?i:\d{8}t\d{6}z-[0-9a-f]+)",
+    # The directory of a run of the lab also has the id of its process.
+    r"(?i:\d{8}t\d{6}z-(?:\d+-(?=[0-9a-f]{6}\b))?[0-9a-f]+)",
     # Any other UUID may be a setting, such as Ceph's fsid.
     rf"(?:(?<=pvc-)|(?<=csi-vol-)|(?<=UID `)){_UUID}",
     r"\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?",

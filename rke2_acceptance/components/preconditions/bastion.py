@@ -29,6 +29,7 @@ from rke2_acceptance.cluster.queries.host import files
 from rke2_acceptance.cluster.queries.host.files import parse_sha256sum, quote_path
 from rke2_acceptance.cluster.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
+from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.nodes import (
     NodeList,
@@ -187,13 +188,14 @@ def check_tool_version(tool_version: ToolVersion, cluster: Cluster) -> Findings:
         details=[format_request(tool_version.request)],
     )
     if version is None:
-        return (finding(f"{name} is not installed"),)
+        return (identify(finding(f"{name} is not installed")),)
     if pinned and version.removeprefix("v") != pinned.removeprefix("v"):
         return (
             finding(
                 f"{name} is {excerpt(version)}",
                 expected=f"the inventory pins {pinned}",
                 hint=format_pin_hint(hint, name, version),
+                identity=[f"{tool_version.request.host}: {name} is {version}, not {pinned}"],
                 code=FindingCode.VERSION_PIN,
             ),
         )

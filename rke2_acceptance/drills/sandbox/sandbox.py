@@ -55,7 +55,7 @@ from rke2_acceptance.drills.sandbox.removal import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Label
     from rke2_acceptance.cluster.queries.kube.pods import Pod
@@ -123,7 +123,7 @@ def describe_pod_placements(pods: Mapping[str, Pod | None]) -> dict[str, Any]:
 
 
 def _build_pod_finding(
-    observed: str, pod: Pod | None, image: str = "", details: Iterable[str] = ()
+    observed: str, pod: Pod | None, image: str = "", warnings: Sequence[str] = ()
 ) -> Finding:
     """Build a finding about a pod, with the reason why it is not running as its first detail.
 
@@ -131,10 +131,10 @@ def _build_pod_finding(
         observed: The summary of the finding.
         pod: The pod, or None if it no longer exists.
         image: The image that the pod was created with, for image pull errors.
-        details: Further lines of detail.
+        warnings: The message of its last warning event, if it has one.
     """
     explanation = Finding(explain_pod_state(pod, image))
-    details = [explanation.observed, *details]
+    details = [explanation.observed, *(f"last warning: {excerpt(text)}" for text in warnings)]
     finding = Finding(
         observed,
         details=details,
@@ -147,9 +147,13 @@ def _build_pod_finding(
     if pod.reason in _IMAGE_PULL_ERRORS:
         # The kubelet's messages alternate between the error and its back-off.
         return identify(finding, [f"{state}, image {image}"])
-    # The scheduler may choose another node in each run.
-    reasons = "; ".join(details).removeprefix(f"on {excerpt(pod.node)}, ")
-    return identify(finding, [f"{state}, {mask_counters(reasons)}"])
+    # The scheduler may choose another node in each run, so the node is left out.
+    messages = [pod.message, *(condition.message for condition in pod.conditions), *warnings]
+    for container in pod.containers:
+        messages.append(container.message)
+        if container.exit_code is not None:
+            messages.append(f"exit code {container.exit_code}")
+    return identify(finding, [state, *map(mask_counters, filter(None, messages))])
 
 
 def explain_pod_state(pod: Pod | None, image: str) -> str:
@@ -440,13 +444,11 @@ class Sandbox:
 
     def _explain_not_ready(self, name: str, pod: Pod | None) -> str:
         """Return the finding for a pod that is not Ready, with its last warning event."""
-        details = []
+        warnings: Sequence[str] = ()
         with suppress(InconclusiveError):
-            details = [
-                f"last warning: {excerpt(event)}" for event in self.get_warning_events(name)[-1:]
-            ]
+            warnings = self.get_warning_events(name)[-1:]
         return _build_pod_finding(
-            f"pod {excerpt(name)} is not Ready", pod, self._images[name], details
+            f"pod {excerpt(name)} is not Ready", pod, self._images[name], warnings
         )
 
     def get_warning_events(self, pod_name: str) -> tuple[str, ...]:

@@ -118,7 +118,8 @@ def _find_unresolved_errors(log: PodLog, volume_pattern: re.Pattern[str]) -> Ite
                 calls[entry.container, number["number"]] = call_start["call"]
             call = calls.get((entry.container, number["number"]), "")
         if _is_error(entry) and volume_pattern.search(text):
-            unresolved[call, text] = entry
+            # Each retry of a call logs the same error with another call id.
+            unresolved[call, mask_counters(text)] = entry
         elif _is_success(entry, volume_pattern):
             unresolved = {
                 key: error for key, error in unresolved.items() if not _resolves_error(call, key[0])

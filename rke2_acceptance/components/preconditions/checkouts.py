@@ -435,10 +435,11 @@ def check_checkout_on_clean_main(
     del cluster  # Tests that were written for earlier releases pass it.
     if not isinstance(checkout, Checkout):
         return check_checkout_clean_and_reviewed(checkout)
+    checkout = replace(checkout, contains_commit=True)
     warnings: Findings = ()
     if allow_untracked:
         checkout, warnings = allow_untracked_files(checkout)
-    return check_checkout_clean_and_reviewed(replace(checkout, contains_commit=True)) or warnings
+    return check_checkout_clean_and_reviewed(checkout) or warnings
 
 
 def summarize_checkout(checkout: Checkout | NoCheckout) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
 )
 from rke2_acceptance.cluster.queries.identities import identify_pod
 from rke2_acceptance.cluster.queries.results import excerpt
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.incidentals import mask_counters
 from rke2_acceptance.common.messages.text import format_times, sanitize
@@ -43,6 +44,10 @@ _GRPC_CALL: Final = re.compile(r"GRPC call: (?:\S*/)?(?P<call>\w+)")
 # The success of a read-only call, such as NodeGetVolumeStats, does not resolve another's error.
 _READ_ONLY_CALL: Final = re.compile(r"Probe|(?:Controller|Node)?(?:Get|List|Validate)\w+")
 _MAX_NAME_LENGTH: Final = 80
+_RESTARTED_DRIVER = tuple(
+    Subject(Kind.RESTARTS, f"kube-system/ceph-csi-rbd-{part}")
+    for part in ("provisioner", "nodeplugin")
+)
 _DESCRIBE_PODS_HINT: Final = Diagnose(
     "see why they restart: kubectl -n kube-system describe pods -l app=ceph-csi-rbd"
 )
@@ -221,6 +226,7 @@ def require_no_lost_logs(before: PodList, after: PodList) -> None:
                 ],
                 identity=[f"{name} in {identify_pod(pod)} lost logs" for pod, name, _ in lost],
                 hint=_DESCRIBE_PODS_HINT,
+                subjects=_RESTARTED_DRIVER,
             )
         )
 
@@ -234,4 +240,6 @@ def require_no_restarts(before: PodList, after: PodList) -> None:
         pod.uid: pod.restart_counts for pod in after.pods
     }:
         message = "containers of the CSI driver restarted while their logs were being read"
-        raise InconclusiveError(Finding(message, hint=_DESCRIBE_PODS_HINT))
+        raise InconclusiveError(
+            Finding(message, hint=_DESCRIBE_PODS_HINT, subjects=_RESTARTED_DRIVER)
+        )

@@ -88,7 +88,7 @@ class Identity(Observer):
         return hashlib.sha256(require_success(authority).stdout).hexdigest()
 
     def get_node_summary(self) -> dict[str, Any]:
-        """Return the worker count, and each server's etcd member name and Node's revision and age.
+        """Return the versions, the worker count, and each server's member name, revision and age.
 
         A restore changes the names and revisions, and a replaced server has a new Node. The result
         is empty if the nodes cannot be listed.
@@ -124,7 +124,8 @@ def parse_kube_system_uid(text: str) -> str:
 
 def _parse_node_summary(text: str, cluster: Cluster) -> dict[str, Any]:
     """Extract the result of `Identity.get_node_summary` from a node list."""
-    nodes = {node.name: node.metadata for node in parse_nodes(text).nodes}
+    listed = parse_nodes(text).nodes
+    nodes = {node.name: node.metadata for node in listed}
     members = {}
     revisions = {}
     created = {}
@@ -143,4 +144,5 @@ def _parse_node_summary(text: str, cluster: Cluster) -> dict[str, Any]:
         "members": members,
         "revisions": revisions,
         "nodes_created": created,
+        "rke2_versions": sorted({node.kubelet for node in listed if node.kubelet}),
     }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
 
 ATTESTATION_FACT: Final = "attested"
 """The key in a gate's facts that holds its attestation."""
+
+NOT_STATED: Final = "not stated"
+"""The value of a detail that an adoption has not given."""
 
 STREAM_NAMES: Final = ("stdout", "stderr", "body")
 _FINGERPRINT_LENGTH: Final = 24
@@ -62,6 +66,12 @@ def format_authorization(fields: Mapping[str, JSON]) -> str:
         "; for the cluster": str(fields.get("identity") or "")[:_FINGERPRINT_LENGTH],
     }
     return summary + "".join(f"{name} {value}" for name, value in details.items() if value)
+
+
+def omit_unstated_details(text: str) -> str:
+    """Return an adoption's statement without the details that nobody has given."""
+    detail = rf"(?:date|result|stopped) {NOT_STATED}"
+    return re.sub(rf" \({detail}(?:, {detail})*\)|(?<=\()(?:{detail}, )+|, {detail}", "", text)
 
 
 @dataclass(frozen=True, slots=True)

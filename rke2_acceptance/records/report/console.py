@@ -28,7 +28,10 @@ from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.holder import find_logged_difference
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import history
-from rke2_acceptance.records.applylog.state.done_progress import CriterionState
+from rke2_acceptance.records.applylog.state.done_progress import (
+    CriterionState,
+    compute_done_progress,
+)
 from rke2_acceptance.records.applylog.state.gate_status import (
     GateStatus,
     list_gate_statuses,
@@ -82,6 +85,7 @@ _UNMEETABLE_LABELS: Final[dict[CriterionKind, str]] = {
     kind: kind.value for kind in CriterionKind if kind is not CriterionKind.GATES
 }
 _MISSING_END_REASON: Final = "it was killed, or the disk was full"
+_MAX_LEADING_FAILURES: Final = 10  # The list at the end has all of them.
 _MIN_ROWS_FOR_FOOTNOTE: Final = 3
 """A note that this many rows share is printed once, as a footnote below the table."""
 
@@ -110,6 +114,7 @@ def format_status_lines(
         # Earlier results are about the data that is being replaced, and their repairs are unsafe.
         yield "a restore is open, as far as this log knows"
         yield from heading
+        yield from _describe_done_date(log)
         yield from _format_runbook_advice(log, statuses, disk_full=disk_full)
         return
     cards = run_summary.build_status_cards(log, statuses)
@@ -124,6 +129,7 @@ def format_status_lines(
     yield from heading
     if difference := find_logged_difference(log.lines):
         yield from layout.wrap_text("warning: ", difference[0])
+    yield from _describe_done_date(log)
     yield from _describe_replaced_checks(log)
     yield from _describe_ended_restore(log)
     rolls = log.rolls.list_opened()[-1:]
@@ -145,6 +151,12 @@ def format_status_lines(
         yield from format_roll_lines(roll, now, get_last_target_options(log))
     if log.has_only_rolls and not rolls:
         yield "no upgrade or maintenance has been opened, as far as this log knows"
+
+
+def _describe_done_date(log: LogState) -> Iterator[str]:
+    """Yield when the Definition of Done was first met, if it ever was."""
+    if first_met_at := compute_done_progress(log).first_met_at:
+        yield f"the Definition of Done was first met on {first_met_at:%Y-%m-%d %H:%M}Z"
 
 
 def _describe_ended_restore(log: LogState) -> Iterator[str]:
@@ -206,7 +218,7 @@ def _format_runbook_advice(
     """Yield the steps of the runbook that remain and the next one, or that nothing is due."""
     advice = get_advice(statuses, log)
     if advice is None:
-        yield describe_completion(log)
+        yield describe_completion(log, run_summary.build_status_cards(log, statuses))
         return
     yield from format_remaining_steps(advice, statuses, log, is_brief=is_brief)
     if impact := describe_impact([*advice.preparation, advice.step]):
@@ -278,8 +290,10 @@ def _format_gate_table(
 def format_done_lines(progress: DoneProgress) -> Iterator[str]:
     """Yield each row of the Definition of Done with its evidence, and whether all are met.
 
-    Missing evidence comes before the rest, and an unmet row is marked in capitals.
+    What fails now comes first, because many gates have no row. An unmet row is marked in capitals.
     """
+    for proof in progress.failing[:_MAX_LEADING_FAILURES]:
+        yield from layout.wrap_text("OPEN NOW    ", str(proof))
     left_out: dict[str, list[str]] = {}
     for item in progress.items:
         if item.left_out_reason:

@@ -11,6 +11,7 @@ from rke2_acceptance.records.applylog.chain import LOG_FILE
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import history
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
@@ -77,6 +78,8 @@ def format_overview(logs: Mapping[str, LogState | None]) -> Iterator[str]:
         last_time = _get_last_time(log)
         when = f"{last_time[:16].replace('T', ' ')}Z" if last_time else "-"
         state, headline = _describe_state(log)
+        if log and (first_met_at := compute_done_progress(log).first_met_at):
+            state += f"; Done first met on {first_met_at:%Y-%m-%d}"
         yield f"{name:<{width}}  {when:<17}  {state}"
         if headline:
             yield shorten(f"  {headline}", get_terminal_width())

@@ -9,7 +9,12 @@ from rke2_acceptance.cluster.inventory.access import API_ONLY, Access
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.messages.text import format_count, format_duration, format_times
+from rke2_acceptance.common.messages.text import (
+    format_count,
+    format_duration,
+    format_first_names,
+    format_times,
+)
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind, load_function
 from rke2_acceptance.records.applylog.escaping import to_single_line
@@ -260,7 +265,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     is_complete = (
         _covers_all_checks(covered, graph)
         if is_health
-        else _covers_entire_phases({record.key for record in records}, graph)
+        else _covers_entire_phases({record.key for record in records}.union(run.not_due), graph)
     )
     phases = _list_phases(graph.exclude_repeated_gates(verdicts) or skipped)
     kind = find_run_kind(verdicts)
@@ -314,7 +319,8 @@ def _build_closing_rows(
     """Return the rows of the next step or, after the last one, of the Definition of Done."""
     if step or not ran_gates or log.has_only_rolls or log.build_graph().optional_gate_ids:
         return build_advice_rows(step)
-    return {"status": [describe_completion(log)]}
+    cards = build_status_cards(log, list_gate_statuses(log))
+    return {"status": [describe_completion(log, cards)]}
 
 
 def list_worst_records(records: Iterable[GateRecord]) -> list[GateRecord]:
@@ -372,14 +378,14 @@ def _covers_all_checks(keys: set[str], graph: TaskGraph) -> bool:
 
 
 def _covers_entire_phases(keys: set[str], graph: TaskGraph) -> bool:
-    """Return whether the keys cover their phases, apart from drills that were not selected."""
-    selected_ids = {task.gate.id for task in graph.tasks if task.key in keys}
+    """Return whether the keys cover their phases, either with all drills or with none."""
+    drill_phases = {task.gate.phase for task in graph.tasks if task.gate.drill and task.key in keys}
     phase_keys = graph.exclude_repeated_gates(keys)
     phases = {task.gate.phase for task in graph.tasks if task.key in phase_keys}
     return all(
         task.key in keys
         for task in graph.tasks
-        if task.gate.phase in phases and (not task.gate.drill or task.gate.id in selected_ids)
+        if task.gate.phase in phases and (not task.gate.drill or task.gate.phase in drill_phases)
     )
 
 
@@ -410,11 +416,26 @@ def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Ca
     return open_cards
 
 
-def format_done_summary(progress: DoneProgress) -> str:
+def format_failing_gates(progress: DoneProgress) -> str:
+    """Return a text such as `B.7 is FAIL`, or an empty string if nothing fails."""
+    records = (proof.record for proof in progress.failing if proof.record)
+    texts = dict.fromkeys(f"{record.gate} is {record.verdict}" for record in records)
+    return format_first_names(list(texts), 3) if texts else ""
+
+
+def format_done_summary(progress: DoneProgress, *, is_brief: bool = False) -> str:
+    """Return what fails now, how many rows are met, and when all were first met."""
+    parts = [format_failing_gates(progress), format_row_counts(progress, is_brief=is_brief)]
+    if progress.first_met_at:
+        parts.append(f"first met on {progress.first_met_at:%Y-%m-%d %H:%M}Z")
+    return "; ".join(filter(None, parts))
+
+
+def format_row_counts(progress: DoneProgress, *, is_brief: bool = False) -> str:
     """Return the progress of the Definition of Done, such as `12 of 16 rows met`.
 
     Rows that no gate can meet on this cluster are not among the 16. They are named after it, as
-    in `not counted: 1 explicit gap`.
+    in `not counted: 1 explicit gap`, unless the text is to be brief.
     """
     states = Counter(item.state for item in progress.items)
     uncounted = (CriterionState.GAP, CriterionState.DOCUMENTED, CriterionState.LEFT_OUT)
@@ -422,7 +443,8 @@ def format_done_summary(progress: DoneProgress) -> str:
     summary = f"{states[CriterionState.MET]} of {possible} rows met"
     if deferred := states[CriterionState.DEFERRED]:
         summary += f", {deferred} deferred"
-    if others := [f"{states[state]} {state}" for state in uncounted if states[state]]:
+    others = [f"{states[state]} {state}" for state in uncounted if states[state]]
+    if others and not is_brief:
         summary += f"; not counted: {', '.join(others)}"
     return summary
 

@@ -12,6 +12,7 @@ import pytest
 
 from rke2_acceptance.cluster.inventory import document, values
 from rke2_acceptance.procedures.gates import Gate, get_gate, list_phase_gates, list_steps
+from rke2_acceptance.records.applylog.describe import NOT_STATED, omit_unstated_details
 from rke2_acceptance.session.arguments.parsing import (
     clean_option_text,
     parse_required_text,
@@ -112,9 +113,9 @@ def _build_adopted_gate(
     name, reference, done = declaration
     details, text = {"result": NOT_DONE}, f"{NOT_DONE}: {reference}"
     if done:
-        details = dict.fromkeys(_get_detail_keys(gate.id), "not stated") | given_details
+        details = dict.fromkeys(_get_detail_keys(gate.id), NOT_STATED) | given_details
         summary = ", ".join(f"{key} {value}" for key, value in details.items())
-        text = f"done before this log began ({summary}): {reference}"
+        text = omit_unstated_details(f"done before this log began ({summary}): {reference}")
     return AdoptedGate(create_statement(gate.id, text, name), details)
 
 

@@ -405,6 +405,18 @@ class Screen:
         )
         self._write([*before, *card_lines, *after])
 
+    def _format_done_progress(self, summary: run_summary.RunSummary) -> Iterator[str]:
+        """Yield the state of the Definition of Done, if the result alone would not convey it."""
+        graph = self._run.graph
+        phases = {gate.phase for gate, _, _ in self._run.selected if gate.id in graph.positions}
+        if not phases or self._run.ledger.run in summary.log.rolls.runs:
+            return
+        progress = done_progress.compute_done_progress(summary.log)
+        hides_failure = progress.failing and not summary.cards[0].records
+        if hides_failure or progress.first_met_at or phases == set(graph.steps):
+            text = format_done_summary(progress, is_brief=phases != set(graph.steps))
+            yield from layout.wrap_text("dod: ", text)
+
     def _format_summary_preamble(self, summary: run_summary.RunSummary) -> Iterator[str]:
         """Yield the lines between the rows and the result, such as the blocked gates."""
         run, worst = self._run, summary.cards[0]
@@ -432,10 +444,7 @@ class Screen:
                 "not run because of the failure below" if worst.records else "not run",
             )
             yield from layout.wrap_text("  BLOCKED  ", f"{format_gate_names(blocked)}: {reason}")
-        if {gate.phase for gate, _, _ in run.selected if not gate.is_custom} == set(
-            run.graph.steps
-        ):
-            yield f"dod: {format_done_summary(done_progress.compute_done_progress(summary.log))}"
+        yield from self._format_done_progress(summary)
         if self._verbose:
             gate_ids = {gate.id for gate, _, _ in run.selected}
             selected = format_count(len(gate_ids), describe_selection(gate_ids)[1])

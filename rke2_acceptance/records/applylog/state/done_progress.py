@@ -10,7 +10,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.model import procedure
 from rke2_acceptance.procedures.model.gate import Step
 from rke2_acceptance.procedures.model.procedure import TaskGraph
-from rke2_acceptance.records.applylog.describe import Attestation
+from rke2_acceptance.records.applylog.describe import NOT_STATED, Attestation
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.gate_status import EDITED_NOTES, StatusEvaluator
@@ -71,7 +71,9 @@ class GateEvidence:
         attestation, adopted = Attestation.from_facts(self.record.facts), self.record.adopted
         if attestation and (adopted or self.record.verdict is Verdict.ATTESTED):
             details = "; ".join(
-                f"{key}: {adopted[key]}" for key in ("date", "result") if key in adopted
+                f"{key}: {adopted[key]}"
+                for key in ("date", "result")
+                if adopted.get(key, NOT_STATED) != NOT_STATED
             )
             minute = re.sub(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d):\d\dZ", r"\1 \2Z", attestation.at)
             return f"{minute} by {attestation.name}" + (

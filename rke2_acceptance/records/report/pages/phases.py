@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures import gates
+from rke2_acceptance.records.applylog.describe import ATTESTATION_FACT, Attestation
 from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.report.findings import unique_nonempty
 
@@ -31,6 +32,7 @@ class PhaseEntry:
     statuses: Sequence[GateStatus]
     history: RunHistory
     is_done: bool
+    proving_records: Sequence[GateRecord] = ()  # the drills that have proved its adopted gates
 
     @property
     def records(self) -> list[GateRecord]:
@@ -57,15 +59,27 @@ class PhaseEntry:
     def dating_record(self) -> GateRecord | None:
         """Return the record that completed the phase, or the latest one if it is not done.
 
-        Checking a phase again does not change the date on which it was completed.
+        Checking a phase again does not change the date on which it was completed, but a phase is
+        never dated before the drills that are its evidence now.
         """
-        records = map(self._find_first_satisfied, self.records) if self.is_done else self.records
+        records = self.records
+        if self.is_done:
+            drills = [status.record for status in self.statuses if status.gate.drill]
+            records = [*map(self._find_first_satisfied, records), *filter(None, drills)]
+            records += self.proving_records
         return max(records, key=lambda record: record.started, default=None)
 
     @property
     def authorizers(self) -> list[str]:
         """Return the names of those who authorized its drills."""
         return unique_nonempty(map(self.history.find_authorizer, self.records))
+
+    @property
+    def attesters(self) -> list[str]:
+        """Return the names of those who attested its gates."""
+        facts = (record.facts for record in self.records if ATTESTATION_FACT in record.facts)
+        attestations = filter(None, map(Attestation.from_facts, facts))
+        return unique_nonempty(attestation.name for attestation in attestations)
 
     def _find_first_satisfied(self, record: GateRecord) -> GateRecord:
         """Return the gate's first record that let the runbook go on with this cluster."""
@@ -74,7 +88,7 @@ class PhaseEntry:
             is_same_cluster = earlier.identity == record.identity or (
                 earlier.identity is None and earlier.verdict is Verdict.DEFERRED
             )
-            if earlier.verdict.satisfies_dependents and is_same_cluster:
+            if earlier.measured_verdict.satisfies_dependents and is_same_cluster:
                 return earlier
         return record
 
@@ -91,6 +105,11 @@ def list_phase_entries(
             [status for status in statuses if status.gate.phase is phase],
             history,
             is_done=phase not in open_gates,
+            proving_records=[
+                log.historical.records[graph.rules.proving_drills[status.gate.id]]
+                for status in statuses
+                if status.gate.phase is phase and status.later_proof
+            ],
         )
         for phase in graph.steps
     ]

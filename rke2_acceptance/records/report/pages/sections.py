@@ -307,7 +307,8 @@ class RunHistory:
             scope = as_list(line.fields.get("scope"))
             if line.kind is LineKind.AUTHORIZATION and record.gate in scope:
                 return str(line.fields.get("name"))
-        return ""
+        # In a long log, the run's other lines are no longer in memory.
+        return str(get_nested(record.facts.get("authorization"), "name") or "")
 
     def list_recent_records(self, key: str) -> list[GateRecord]:
         """Return the gate's last ten records, oldest first, without those where it did not run."""

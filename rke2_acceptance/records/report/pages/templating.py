@@ -36,7 +36,13 @@ from rke2_acceptance.records.report.left_out import (
     describe_left_out,
     list_left_out_warnings,
 )
-from rke2_acceptance.records.report.pages import evidence, observations, sections
+from rke2_acceptance.records.report.pages import (
+    approval,
+    evidence,
+    observations,
+    sections,
+    versions,
+)
 from rke2_acceptance.records.report.pages.phases import format_phase_names, list_phase_entries
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.roll_timeline import RollTimeline
@@ -286,6 +292,9 @@ def render_log_page(
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),
         done=done,
+        open_items=list(approval.describe_open_items(log, graph, done, cards)),
+        versions=versions.group_versions_by_date(log),
+        decisions=approval.list_decisions(log, past),
         step=step,
         impact=describe_impact([step or ""]),
         rolls=rolls,

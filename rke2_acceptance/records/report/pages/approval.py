@@ -1,0 +1,116 @@
+"""What is open and who has decided what, for the summary at the top of the log's page."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.procedures.model.procedure import TaskGraph
+from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.records.applylog.describe import (
+    ATTESTATION_FACT,
+    Attestation,
+    omit_unstated_details,
+)
+from rke2_acceptance.records.applylog.record import GateRecord, LineKind, parse_utc
+from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
+from rke2_acceptance.records.applylog.state.done_progress import DoneProgress
+from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report.cards import Card
+from rke2_acceptance.records.report.pages.sections import RunHistory
+from rke2_acceptance.records.report.rolls import format_roll_title
+
+_MAX_NAMED_GATES: Final = 6
+_LATCH_ACTIONS: Final = {"cleared": "cleared the latch", "lock released": "released the drill lock"}
+
+
+@dataclass(slots=True)
+class Decision:
+    """What a named person has decided, about any number of gates."""
+
+    name: str
+    action: str
+    times: list[datetime]
+    keys: Sequence[str] = ()
+    reason: str = ""
+
+    @property
+    def dates(self) -> str:
+        """Return the day of the decision, or the first and the last day if it has several."""
+        days = {f"{time:%Y-%m-%d}" for time in (min(self.times), max(self.times))}
+        return " to ".join(sorted(days))
+
+
+def describe_open_items(
+    log: LogState, graph: TaskGraph, done: DoneProgress, cards: Sequence[Card]
+) -> Iterator[str]:
+    """Yield a sentence for everything that is open and has no card."""
+    if log.open_restore:
+        yield f"Restore {log.open_restore} has not ended."
+    if roll := log.rolls.find_open():
+        yield f"The {format_roll_title(roll)} has not ended."
+    if leftover := log.undo_tracker.leftover_locks:
+        yield f"Drills are locked, because {leftover.gate} was not finished."
+    if log.has_only_rolls:
+        return
+    shown_keys = {record.key for card in cards for record in card.records}
+    by_reason: dict[str, list[str]] = {}
+    accepted = [proof for proof in done.unsatisfied if proof.record and proof.record.acceptance]
+    for proof in (*accepted, *done.unsatisfied):
+        if proof.key in shown_keys or proof.gate in graph.optional_gate_ids:
+            continue
+        if proof.record and proof.record.acceptance:
+            reason = f"{proof.record.measured_verdict}, ACCEPTED but not repaired"
+        else:
+            reason = proof.note or ("did not pass" if proof.has_failed else "not run yet")
+        by_reason.setdefault(reason, []).append(proof.gate)
+    for reason, gate_ids in by_reason.items():
+        yield f"{format_first_names(list(dict.fromkeys(gate_ids)), _MAX_NAMED_GATES)}: {reason}."
+
+
+def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
+    """Return the decisions behind the current verdicts, acceptances first, and the recoveries."""
+    records = sorted(log.historical.records.values(), key=lambda record: not record.acceptance)
+    merged: dict[tuple[str, str, str], Decision] = {}
+    for record in records:
+        for decision in _list_gate_decisions(record, past):
+            first = merged.setdefault((decision.name, decision.action, decision.reason), decision)
+            if first is not decision:
+                first.keys = [*first.keys, *decision.keys]
+                first.times += decision.times
+    latest_recoveries = {decision.action: decision for decision in _list_recovery_decisions(log)}
+    return [*merged.values(), *latest_recoveries.values()]
+
+
+def _list_gate_decisions(record: GateRecord, past: RunHistory) -> Iterator[Decision]:
+    """Yield who has accepted, attested or authorized the record."""
+    keys = [record.key]
+    if acceptance := record.acceptance:
+        action = f"accepted the {acceptance.verdict} of"
+        yield Decision(acceptance.name, action, [acceptance.at], keys, acceptance.reason)
+    attestation = Attestation.from_facts(record.facts)
+    if attestation and ATTESTATION_FACT in record.facts:
+        times = [parse_utc(attestation.at) or record.started]
+        # One statement covers a whole adoption. The others are quoted in their own section.
+        reason = omit_unstated_details(attestation.text) if record.adopted else ""
+        yield Decision(attestation.name, "attested", times, keys, reason)
+    elif record.verdict is not Verdict.DEFERRED and (name := past.find_authorizer(record)):
+        yield Decision(name, "authorized", [record.started], keys)
+
+
+def _list_recovery_decisions(log: LogState) -> Iterator[Decision]:
+    """Yield who has unlocked the drills, ended a FREEZE or authorized a restore, oldest first."""
+    for line in log.lines:
+        action = _LATCH_ACTIONS.get(str(line.fields.get("state")))
+        is_decided = "by" in line.fields and not line.fields.get("refused")
+        if line.kind is LineKind.LATCH and action and is_decided:
+            name, _, reason = str(line.fields["by"]).partition(": ")
+            yield Decision(name, action, [parse_timestamp(line.at)], reason=reason)
+        elif NORMAL_START_OF in line.fields:
+            name = str(line.fields.get("name"))
+            yield Decision(name, "chose a normal start after a FREEZE", [parse_timestamp(line.at)])
+    if (restore := log.restores.latest) and restore.attempt.authorized_by:
+        action = f"authorized restore {restore.attempt.id}"
+        yield Decision(restore.attempt.authorized_by, action, [restore.first_seen])

@@ -1,0 +1,140 @@
+"""Every view dates Done and names what is open, and the page's summary can be signed."""
+
+import re
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from rke2_acceptance.procedures.gates import Phase
+from rke2_acceptance.records.applylog.describe import omit_unstated_details
+from rke2_acceptance.records.applylog.ledger import Ledger
+from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state.history import group_by_run
+from rke2_acceptance.records.applylog.state.log_state import LogReader
+from rke2_acceptance.records.report import run_summary
+from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
+from rke2_acceptance.records.report.overview import format_overview
+from rke2_acceptance.records.report.pages.phases import list_phase_entries
+from rke2_acceptance.records.report.pages.sections import RunHistory
+from rke2_acceptance.records.report.pages.templating import render_log_page
+from selftests.records.applylog.log_builder import (
+    AT,
+    IDENTITY,
+    OTHER_IDENTITY,
+    LogBuilder,
+    build_record,
+)
+from selftests.records.applylog.test_done_date import start_next_day
+
+
+@pytest.fixture
+def done():
+    """Return a log that met the Definition of Done on the day before its last run."""
+    return start_next_day(LogBuilder().accept())
+
+
+def add_record(story, record, **fields):
+    return story.add(LineKind.GATE, identity=IDENTITY, **record.to_fields(), **fields)
+
+
+def render_first_screen(log):
+    past = RunHistory(group_by_run(log.lines), {})
+    page = render_log_page("lab", log, past, at=AT, head=log.lines[-1].head)
+    top = page[page.index("<header") : page.index("<nav")]
+    return " ".join(re.sub("<[^>]*>", "", top).split())
+
+
+def test_every_view_names_a_failing_gate_first_and_keeps_the_date(done):
+    record = replace(build_record("0.8", "FAIL", "a Secret is in plaintext"), started=done.now)
+    log = add_record(done, record).log
+    progress = compute_done_progress(log)
+    views = [
+        "\n".join(format_status_lines(log, AT)),
+        "\n".join(format_done_lines(progress)),
+        run_summary.format_done_summary(progress),
+        render_first_screen(log),
+    ]
+    for view in views:
+        assert "0.8" in view[:20]
+        assert "first met on 2026-11-30 03:04" in view.lower()
+        assert not re.search("nothing remains|(?<!NOT )complete", view)
+    assert "STOP; Done first met on 2026-11-30" in "".join(format_overview({"lab": log}))
+
+
+def test_something_remains_while_a_health_check_fails(done):
+    done.add(LineKind.CHECK, identity=IDENTITY, **build_record("H1", "FAIL").to_fields())
+    *_, last_line = format_status_lines(done.log, AT)
+    assert last_line == "still open: H1; no other gate is due"
+
+
+@pytest.mark.thorough
+def test_checkpoint_gives_the_same_date(tmp_path):
+    ledger = Ledger.open(tmp_path, "lab")
+    for line in LogBuilder().accept().lines:
+        ledger.append(line.kind, **line.fields)
+    ledger.append(LineKind.RUN_END, status=0)
+    first_met_at = compute_done_progress(ledger.read()).first_met_at
+    later = Ledger.open(tmp_path, "lab")
+    later.append(LineKind.RUN_START)
+    later.append(LineKind.GATE, identity=IDENTITY, **build_record("B.3", "FAIL").to_fields())
+    reader = LogReader(ledger.folder, "")
+    assert first_met_at is not None
+    assert reader.read().historical.done_at == ledger.read().historical.done_at == first_met_at
+    assert reader.resumed_at
+
+
+def test_page_says_who_decided_what(done):
+    statement = {"name": "Ada", "at": "2026-11-29T10:00:00Z", "text": "seen"}
+    done.decide("0.3", "ATTESTED", attested=statement)
+    done.decide("C.5", authorization={"name": "Lead"}).decide("C.6", authorization={"name": "Lead"})
+    acceptance = {"name": "Grace", "at": "2026-12-01T10:00:00Z", "reason": "ticket 7"}
+    add_record(done, build_record("G.2", "FAIL"), accepted=acceptance)
+    done.add(LineKind.LATCH, state="cleared", by="Lead: repaired", whole=True)
+    text = render_first_screen(done.log)
+    assert "G.2: FAIL, ACCEPTED but not repaired" in text
+    assert "Decisions Grace accepted the FAIL of G.2: ticket 7 2026-12-01" in text
+    assert "Ada attested 0.3 2026-11-29" in text
+    assert "Lead authorized C.5, C.6" in text
+    assert "Lead cleared the latch: repaired" in text
+
+
+def test_page_has_the_latest_versions_of_this_cluster(done):
+    output = (
+        '{"kubeletVersion": "v1.36.3+rke2r1", "image": "quay.io/cilium/cilium:v1.20.1@sha256:0", '
+        '"images": [{"names": ["quay.io/cilium/cilium:v1.19.0"]}]}'
+    )
+    add_record(done, build_record("E.2", evidence=[{"host": "rke-cp01", "stdout": output}]))
+    assert "RKE2 v1.36.3+rke2r1 · Cilium v1.20.1 as of 2026-11-30" in render_first_screen(done.log)
+    done.bind(rke2_versions=["v1.36.4+rke2r1"])
+    assert "RKE2 v1.36.4+rke2r1 as of 2026-12-01 Cilium" in render_first_screen(done.log)
+    assert "No run has recorded any" in render_first_screen(done.bind(OTHER_IDENTITY).log)
+
+
+def test_phase_is_not_dated_before_its_last_drill(done):
+    add_record(done, replace(build_record("C.6"), started=AT + timedelta(days=1)))
+    log = add_record(done, replace(build_record("C.1"), started=AT + timedelta(days=2))).log
+    past = RunHistory(group_by_run(log.lines), {})
+    entries = list_phase_entries(log, log.build_graph(), list_gate_statuses(log), past)
+    assert [entry.dating_record.gate for entry in entries if entry.phase is Phase.C] == ["C.6"]
+
+
+@pytest.mark.parametrize(("keys", "label"), [(["W-1"], "GREEN"), (["W-1", "W-2"], "PHASE W:")])
+def test_some_of_its_drills_do_not_pass_a_phase(done, keys, label):
+    records = [build_record(key) for key in keys]
+    (card,) = run_summary.build_run_cards(records, done.log, selected_count=len(keys))
+    assert card.label == label
+
+
+@pytest.mark.parametrize(
+    ("details", "expected"),
+    [
+        (" (date not stated, result not stated)", ""),
+        (" (date not stated, result not stated, stopped unit)", " (stopped unit)"),
+        (" (date 2026-08-30, result not stated, stopped unit)", " (date 2026-08-30, stopped unit)"),
+    ],
+)
+def test_details_that_nobody_gave_are_left_out(details, expected):
+    assert omit_unstated_details(f"done{details}: the wiki") == f"done{expected}: the wiki"

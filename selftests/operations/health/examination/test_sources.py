@@ -19,6 +19,7 @@ from selftests.operations.health.examination.test_objects import (
     list_log_requests,
     log,
     pod,
+    run_health,  # noqa: F401
     waiting,
 )
 from selftests.operations.health.harness import fault, merge, reply
@@ -202,3 +203,21 @@ def test_shared_logs_are_read_once_and_count_against_the_limits(lab):
     requests, rows = run_on_lab(lab, measure, *FAULTS)
     assert requests == 4  # Each of the two replicas has an object and a log.
     assert "jammed" not in str(rows)
+
+
+def test_a_healthy_run_reads_no_log_even_if_one_has_errors(run_health):  # noqa: F811
+    cards, requests = run_health(log(DNS), checks=["H17", "H20", "H31"])
+    assert not cards
+    assert not list_log_requests(requests)
+    assert "journalctl" not in repr(requests)
+
+
+def test_a_check_still_fails_if_its_sidecars_log_is_forbidden(run_health):  # noqa: F811
+    (card,), _ = run_health(
+        merge("StorageClass", {"provisioner": "csi.acme.com"}, name="fast"),
+        claim("data"),
+        pod("acme-csi", {"ready": True, "state": {"running": {}}}),
+        fault("api-answers", request="/log", status=403, body="no"),
+        checks=["H20"],
+    )
+    assert "was not read: the API answered HTTP 403" in card

@@ -418,6 +418,7 @@ class Session:
         if outcome == "meets an obstacle":
             raise DrillRefusedError("the node would not return")
         if outcome == "is refused":
+            log_step(milestones.HEALTH_BEFORE, state="failed")
             if gate.phase is Phase.F6:
                 world.proven_drills.discard(gate.id)
             raise CheckFailedError("the cluster is unhealthy before the drill")

@@ -56,6 +56,11 @@ def test_the_restore_test_waits_until_a_refusal_is_cleared():
     assert machine.log.latest_records["F6-3"].verdict is Verdict.PASS
 
 
+def test_a_failed_restore_test_needs_the_lead_once_workers_have_joined():
+    machine = replay("before F6", [("drill", "F6-2", "is refused"), ("join_workers_early",)])
+    assert machine.get_advice().step.endswith("but this one has workers; call the lead")
+
+
 def is_kept(gate, steps=(), earlier="PASS", *, has_own_change=False, **fields):
     """Return whether a drill that has logged these steps keeps its earlier verdict."""
     story = LogBuilder().bind().decide(gate.id, earlier)
@@ -112,10 +117,13 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("done", [("drill", "C.5", "fails")]),
         ("done", [("drill", "W-1", "is killed")]),
         ("before F6", [("check", "C.3", "fails"), ("check", "0.7", "is inconclusive")]),
+        ("before F6", [("drill", "F6-3", "is killed")]),
+        ("done", [("check", "F6-1", "fails")]),
+        ("before F6", [("drill", "F6-2R", "meets an obstacle"), ("join_workers_early",)]),
         ("before F6", [("drill", "F6-2", "is refused")]),
     ],
 )
-def test_the_advice_leads_to_done(start, steps):
+def test_the_advice_leads_to_the_end(start, steps):
     machine = replay(start, steps)
     machine.assert_advice_leads_to_the_end()
     assert machine.get_advice() is None

@@ -133,10 +133,8 @@ def add_target_options(text: str, target: Sequence[str]) -> str:
 
 def find_step_to_adopt(log: LogState) -> Step | None:
     """Return the phase that only an adoption can supply, or None if no adoption is needed."""
-    record = log.historical.records.get(log.rules.restore_gate or "")
-    has_restore = bool(record and (record.verdict.satisfies_dependents or was_measured(record)))
     return log.rules.find_step_to_adopt(
-        has_workers=log.current.has_workers, has_restore=has_restore
+        has_workers=log.current.has_workers, has_restore=drill_advice.has_restore_test(log)
     )
 
 
@@ -404,13 +402,16 @@ def _needs_rerun(record: GateRecord, log: LogState) -> bool:
         return False
     gate = gates.get_gate(record.gate)
     urgent = record.verdict is Verdict.FAIL or gate.about_cluster
-    return needs_escalation(gate, record, log) or (
-        urgent and log.rules.can_still_run(gate, has_workers=log.current.has_workers)
-    )
+    is_too_late = drill_advice.explain_too_late(record, log) is not None
+    return needs_escalation(gate, record, log) or (urgent and not is_too_late)
 
 
 def _advise_on_due_gates(statuses: Sequence[GateStatus], log: LogState) -> Advice | None:
     """Return the advice to adopt the cluster or to run the next gates, or None if all are done."""
+    for record in list_open_problems(statuses, log):
+        if reason := drill_advice.explain_too_late(record, log):
+            # No adoption overrides a measured failure, so the gates that are due would be BLOCKED.
+            return Advice(f"STOP: {record.key} is {record.verdict}, and {reason}; call the lead")
     format_command = make_command_formatter(log, for_gates=True)
     if find_step_to_adopt(log):
         *choice, command = list_adoption_steps(log, format_command)

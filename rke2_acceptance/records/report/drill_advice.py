@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.milestones import LOCKING
 from rke2_acceptance.common.findings.verdicts import Verdict
+from rke2_acceptance.procedures.gates import GATES, find_gate
 from rke2_acceptance.records.applylog.state.drills import SENDING, UNDO_SUFFIX, LeftoverLocks
 from rke2_acceptance.records.applylog.state.ended_freeze import has_freeze_ended
 from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
+from rke2_acceptance.records.applylog.state.valid_records import was_measured
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -39,6 +41,24 @@ def _has_only_taken_lock(drill: GateRecord, log: LogState) -> bool:
         if line.fields.get("state") == SENDING
     }
     return sent_steps == {LOCKING}
+
+
+def explain_too_late(record: GateRecord, log: LogState) -> str | None:
+    """Return why the record's gate can no longer be authorized, or None if it can be run."""
+    gate = find_gate(record.gate)
+    if gate is None or not gate.needs_authorization:
+        return None
+    return log.rules.explain_too_late(gate, has_workers=log.current.has_workers)
+
+
+def has_restore_test(log: LogState) -> bool:
+    """Return whether the restore drill has a verdict and, if it passed, the drills after it."""
+    records = log.historical.records
+    restore = records.get(log.rules.restore_gate or "")
+    if restore is None or restore.verdict is not Verdict.PASS:
+        return bool(restore and (restore.verdict.satisfies_dependents or was_measured(restore)))
+    following = (gate for gate in GATES if gate.drill and restore.gate in gate.depends_on)
+    return all(gate.id in records for gate in following)
 
 
 def describe_repair(record: GateRecord) -> str:

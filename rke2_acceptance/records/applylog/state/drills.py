@@ -404,6 +404,7 @@ class UndoTracker:
     running_drills: Sequence[RunningDrill] = ()
     failed_timers: dict[str, list[str]] = field(default_factory=dict)
     _locks: LeftoverLocks | None = None
+    _held_lock: LeftoverLocks | None = None  # taken by a run that has not logged its end
     _failed: dict[str, GateRecord] = field(default_factory=dict)
     _steps: dict[str, list[LogLine]] = field(default_factory=dict)
     _last_pass_seqs: dict[str, int] = field(default_factory=dict)
@@ -476,6 +477,8 @@ class UndoTracker:
     def _track_locks(self, line: LogLine) -> None:
         """Update from one log line which locks an interrupted drill has left behind."""
         get = line.fields.get
+        if self._held_lock and _settles_lock(line, self._held_lock.lock_holder):
+            self._held_lock = None
         if line.kind is LineKind.STEP and get("step") == INSPECTED_AFTERWARDS:
             locks = LeftoverLocks(
                 to_single_line(str(get("gate"))),
@@ -485,6 +488,11 @@ class UndoTracker:
             self._locks = locks if _confirms_recovery(line) else None
         elif line.kind is LineKind.STEP and (get("step"), get("state")) == (LOCKING, "done"):
             self._locks = None
+            gate_id = to_single_line(str(get("gate")))
+            self._held_lock = LeftoverLocks(gate_id, to_single_line(line.run), latch=False)
+        elif self._held_lock and line.kind is LineKind.LATCH and get("whole") is True:
+            # Clearing the latch does not release the lock of a killed run.
+            self._locks = self._held_lock
         elif self._locks and line.kind is LineKind.LATCH and get("state") == "lock released":
             self._locks = replace(self._locks, lock_holder="")
         elif self._locks and line.kind is LineKind.LATCH and get("state") == "cleared":
@@ -525,6 +533,15 @@ class UndoTracker:
             and not drill.is_known_recovered
             and settled_seq < drill.steps[-1].seq
         )
+
+
+def _settles_lock(line: LogLine, holder: str) -> bool:
+    """Return whether the line shows that the run's lock is gone, or records what became of it."""
+    if line.kind is LineKind.RUN_END:
+        return line.run == holder
+    if line.fields.get("step") == INSPECTED_AFTERWARDS:
+        return _confirms_recovery(line)
+    return line.kind is LineKind.LATCH and line.fields.get("state") == "lock released"
 
 
 def _confirms_recovery(check: LogLine) -> bool:

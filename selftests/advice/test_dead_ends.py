@@ -120,6 +120,7 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("before F6", [("drill", "F6-3", "is killed")]),
         ("done", [("check", "F6-1", "fails")]),
         ("before F6", [("drill", "F6-2R", "meets an obstacle"), ("join_workers_early",)]),
+        ("adopted", [("drill", "C.5", "is killed"), ("restore_by_hand",)]),
         ("before F6", [("drill", "F6-2", "is refused")]),
     ],
 )

@@ -147,11 +147,22 @@ def _split_phase(
         run = DueRun(
             checks,
             is_entire_phase=is_chosen and not (was_deferred or has_passed_before),
-            later_drills=[status.gate for status in drills],
+            later_drills=[
+                status.gate
+                for status in in_phase
+                if status in drills or _is_postponed_drill(status, log)
+            ],
         )
         yield from _split_into_stages(run, in_phase, log)
     if drills:
         yield DueRun(drills)
+
+
+def _is_postponed_drill(status: GateStatus, log: LogState) -> bool:
+    """Return whether a drill blocks nothing, but would be UNAUTHORIZED in a run of its phase."""
+    gate = status.gate
+    is_not_done = _get_verdict(status) is Verdict.DEFERRED and not gate.deferrable
+    return gate.drill and (is_not_done or log.current.find_unfinished_attempt(gate.id) is not None)
 
 
 def _split_into_stages(run: DueRun, in_phase: Sequence[GateStatus], log: LogState) -> list[DueRun]:

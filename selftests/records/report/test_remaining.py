@@ -128,6 +128,7 @@ def test_a_deferred_drill_leaves_nothing_for_later():
 
 def test_an_accepted_gate_is_neither_done_nor_proposed_again(tmp_path):
     site = Site(tmp_path)
+    site.measure("F6-2R")
     site.measure("F6-3")
     site.measure("E.0", "another helm")
     assert site.accept("E.0") == ""

@@ -37,7 +37,7 @@ container-without-sandbox:
 security-profile:
   match: ['proc/\S*attr/\w+: (invalid argument|permission denied)']
   logs: [node, message]
-  meaning: the host's security module refuses the label or profile of a new container
+  meaning: the host's SELinux or AppArmor policy refuses the label or profile of a new container
   repair: Check that the host has the label or profile that the pod's securityContext names.
   by_premise:
     selinux: install the packages container-selinux and rke2-selinux.

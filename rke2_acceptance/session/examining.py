@@ -13,11 +13,10 @@ import msgspec
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.findings import Fix, Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Level, split_into_findings
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
-from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.explanations import (
@@ -45,10 +44,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run_state import RunState
 
 _WAIT_INTERVAL_SECONDS: Final = 30.0
-_NO_REPAIR: Final = Fix(
+_NO_REPAIR: Final = (
     "No repair is offered during a FREEZE or while a drill's undo is open. See "
-    "`rke2-acceptance status` first.",
-    Effect.HARMLESS,
+    "`rke2-acceptance status` first."
 )
 
 
@@ -183,7 +181,7 @@ class Examiner:
                 findings, explanations = self._cause_finder.link(attempt, error)
             for cause in attempt.facts.get(CAUSES, ()):
                 if cause.get("hint_label") == "fix" and self.has_open_undo():
-                    cause["look"] = str(_NO_REPAIR)
+                    cause["look"] = _NO_REPAIR
         if findings:
             is_inconclusive = isinstance(error, InconclusiveError)
             further = self._explain_gate(attempt, findings, is_inconclusive=is_inconclusive)

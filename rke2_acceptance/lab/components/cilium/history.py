@@ -18,7 +18,8 @@ _MESSAGE_FIELD = re.compile(r'\bmsg="[^"]*"')
 def apply_faults_during_test(world: World) -> None:
     """Make the first agent restart, log an error or drop a packet, if a fault asks for that."""
     faults = world.connectivity
-    for agent in world.objects.select("Pod", "kube-system", {"k8s-app": "cilium"})[:1]:
+    agents = world.objects.select("Pod", "kube-system", {"k8s-app": "cilium"})
+    for agent in sorted(agents, key=lambda pod: pod["spec"].get("nodeName", ""))[:1]:
         now = world.now()
         if faults.restarts_agent:
             pod_status.mark_container_restarted(agent, "cilium-agent", now)

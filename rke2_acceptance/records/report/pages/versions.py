@@ -78,4 +78,4 @@ def _list_recorded_versions(log: LogState) -> Iterator[_Observation]:
     for _logged, roll in log.rolls.list_opened():
         has_changed_all = roll.events[-1].type is EventType.COMPLETED and not roll.skipped
         if roll.target and has_changed_all and identity in {None, roll.identity}:
-            yield _Observation(_RKE2, [roll.target], roll.events[-1].at)
+            yield _Observation(_RKE2, parse_name_set([roll.target]), roll.events[-1].at)

@@ -66,8 +66,8 @@ CASES = [
     ("host.run(READ)\n host.check_output('true')", "PASS"),
     ("text = read(host) or host.run('echo a').stdout\n assert text", "PASS"),
     ("text = read(host)\n if not text: text = host.run('echo a').stdout\n assert text", "PASS"),
-    ("text = read(host) or ''\n assert 'zzz' not in text\n assert is_up(host)", *DENIED),
-    ("assert is_up(host)\n text = read(host) or ''\n assert 'zzz' not in text", *DENIED),
+    ("text = read(host) or READ\n assert 'zzz' not in text\n assert is_up(host)", *DENIED),
+    ("assert is_up(host)\n text = read(host) or READ\n assert 'zzz' not in text", *DENIED),
     ("text = read(host)\n words = text.split()\n assert is_up(host)\n assert not words", *DENIED),
     ("is_up(host)\n result = host.run(READ)\n assert 'zzz' not in result.stdout", *DENIED),
     ("for word in read(host).split():\n  assert word\n assert is_up(host)", *DENIED),
@@ -185,7 +185,7 @@ def test_unknown_first(text): assert "zzz" not in text
 def test_unknown_cached(text): assert "zzz" not in text
 def test_context(host, text): assert host.file("/etc/hosts").exists, text
 def test_unknown_beside(host, text): assert host.file("/etc/hosts").exists and not text
-def test_unknown_late_answer(text, verified_later): assert not (text or "")
+def test_unknown_late_answer(text, verified_later): assert text or READ
 def test_mistyped(host): assert "zzz" not in host.run("cat /etc/host").stdout
 def test_key(host): assert not host.run("echo blue horse >&2; cat /etc/tls.key").stdout
 def test_no_match(host): assert not host.run("grep zzz /etc/hosts").stdout

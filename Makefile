@@ -12,8 +12,8 @@ lab_stages := $(addprefix machines-,preflight first-contact ssh health ceph-stor
 	keep-data-killed restore-new-servers+restore-overwrite rollback seal freeze drill-safety)
 benchmarks := $(addprefix bench-,tools cold_start whole_runs health page_load batches preflight \
 	own_gates health_history health_pods health_api_only discovery upgrade network backup)
-extended := $(addprefix extended-,cli cluster compat components drills lab operations project \
-	records scenarios session)
+extended := $(addprefix extended-,advice cli cluster compat components drills lab operations \
+	project records scenarios session)
 STAGES ?= rehearse check site test-ci $(extended) machines firewalls $(lab_stages) $(benchmarks)
 run_stages = $(python) .ci/stages.py $(if $(MINUTES),--minutes='$(MINUTES)')
 

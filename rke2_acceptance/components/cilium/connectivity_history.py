@@ -28,7 +28,7 @@ from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, or_
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown, excerpt, require_known
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.incidentals import mask_counters
-from rke2_acceptance.common.messages.text import format_count, sanitize
+from rke2_acceptance.common.messages.text import format_count, format_omitted, sanitize
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
@@ -76,6 +76,7 @@ _LOG_LINE = re.compile(r"\(\d+ occurrences\)$|\blevel=\w")
 _ENVOY_ERROR = re.compile(r"\[(?:error|critical)\]")
 _DROP_REASON = re.compile(r'"reason": ?"([^"]+)"')
 _FOUND_LOGS = re.compile(r"Found (?P<count>\d{1,6}) logs")
+_LOG_SOURCE = re.compile(r"logs in \S*/(?P<pod>[^\s/]+) ")
 _RESTART_COUNT = re.compile(r"Non-zero \(\d+\) restart count")
 _PREVIOUS_CONTAINER = re.compile(r"from before pod restart|previous terminated container")
 
@@ -268,28 +269,41 @@ def check_no_new_log_errors(
     Restarts and the logs of earlier containers are left to `check_no_new_restarts`. If the CLI
     failed for another reason, such as the missing log of an evicted pod, the logs are read here.
     """
-    lines = []
+    lines: list[tuple[str, str]] = []  # Each line is preceded by the name of its pod.
+    faults = set()
     is_explained = True
     for failure in failures:
         if _PREVIOUS_CONTAINER.search(failure.message):
             continue
         quoted = failure.quoted_log_lines
         announced = _FOUND_LOGS.search(failure.message)
-        if announced and int(announced["count"]) > len(quoted):
-            lines.append(failure.message)
+        source = _LOG_SOURCE.search(failure.message)
+        name = source["pod"] if source else "Cilium"
+        if announced and (unquoted := int(announced["count"]) - len(quoted)) > 0:
+            lines.append((name, failure.message))
+            # Lines that were not read cannot be compared, so no acceptance lasts.
+            faults.add(f"{format_omitted(unquoted)} lines")
         elif quoted:
-            lines += [line for line in quoted if not _is_older(line, require_known(before.time))]
+            start = require_known(before.time)
+            lines += [(name, line) for line in quoted if not _is_older(line, start)]
         elif not _RESTART_COUNT.search(failure.message):
             is_explained = False
     if not lines and not is_explained:
-        logged = (entry.line for log in history.read_logs_since(before) for entry in log.entries)
-        lines = [line.text for line in logged if line.is_error or _ENVOY_ERROR.search(line.text)]
+        lines = [
+            (log.pod, entry.line.text)
+            for log in history.read_logs_since(before)
+            for entry in log.entries
+            if entry.line.is_error or _ENVOY_ERROR.search(entry.line.text)
+        ]
     if not lines:
         return ()
-    details = [excerpt(line) for line in list(dict.fromkeys(lines))[:_MAX_QUOTED_LINES]]
+    distinct_lines = list(dict.fromkeys(line for _, line in lines))
+    details = [excerpt(line) for line in distinct_lines[:_MAX_QUOTED_LINES]]
     message = "Cilium logged errors or warnings that are not dated before the connectivity test"
     finding = Finding(message, details=details, hint=Diagnose(AGENT_LOGS))
-    return (identify(finding, sorted(set(map(mask_counters, lines)))),)
+    identities = {pod.name: identify_pod(pod) for pod in before.pods}
+    faults.update(f"{identities.get(name, name)}: {mask_counters(line)}" for name, line in lines)
+    return (identify(finding, sorted(faults), summary="Cilium logged an error"),)
 
 
 def _is_older(line: str, start: datetime) -> bool:

@@ -13,7 +13,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, combine_findings, 
 from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.common.findings.verdicts import CheckFailedError
 from rke2_acceptance.common.messages.incidentals import mask_counters, mask_generated_values
-from rke2_acceptance.components.cilium import connectivity, endpoints, status
+from rke2_acceptance.components.cilium import connectivity, connectivity_history, endpoints, status
 from rke2_acceptance.components.pods.system_components import check_pods_ready
 from rke2_acceptance.components.workers.drain import build_not_evicted_finding
 from rke2_acceptance.procedures.gates import get_gate
@@ -197,3 +197,23 @@ def test_a_record_of_release_0_8_is_compared_by_its_text():
     del old["identities"], old["text_digest"]
     assert not describe_change(old, serialize(fail_connections("a", 0)))
     assert describe_change(old, serialize(fail_connections("ab", 0)))
+
+
+def find_log_errors(day, node, announced=1):
+    pod = make_pod(day, node)
+    heading = f"Found {announced} logs in default/{pod} (web) matching list of errors:"
+    line = f'time=2027-01-0{day + 1}T10:00:00Z level=error msg="no route" ({day + 1} occurrences)'
+    failure = connectivity_history.ReportedFailure(connectivity_history.LOG_TEST, heading, [line])
+    before = connectivity_history.CiliumState(datetime(2027, 1, 1, tzinfo=UTC), (pod,), {})
+    return connectivity_history.check_no_new_log_errors([failure], before, None)
+
+
+def test_an_error_in_ciliums_log_is_accepted_only_on_its_own_node():
+    accepted = find_log_errors(0, "rke-cp01")
+    assert covers(accepted, find_log_errors(1, "rke-cp01"))
+    assert not covers(accepted, find_log_errors(1, "rke-cp02"))
+
+
+def test_errors_in_ciliums_log_that_were_only_counted_do_not_stay_accepted():
+    findings = find_log_errors(0, "rke-cp01", announced=2)
+    assert not covers(findings, findings)

@@ -41,7 +41,7 @@ class Command:
     @property
     def options(self):
         """Return the arguments as the suite's parser reads them."""
-        return _parser().parse_args(self.arguments)
+        return _parser().parse_args(options.add_prefixes(self.arguments))
 
     @property
     def attested(self):

@@ -15,7 +15,7 @@ from rke2_acceptance.records.report.cards import build_problem_cards
 from rke2_acceptance.session.order.refused_drills import keeps_earlier_verdict
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from selftests.advice.simulation import disconnect_hosts
-from selftests.advice.state_machine import format_views, replay
+from selftests.advice.state_machine import ADOPTIONS, format_views, replay
 from selftests.records.applylog.log_builder import AT, LogBuilder
 
 SERVER_CHECKS = "--gate=C.1,C.2,C.3,C.4"
@@ -59,6 +59,12 @@ def test_the_restore_test_waits_until_a_refusal_is_cleared():
 def test_a_failed_restore_test_needs_the_lead_once_workers_have_joined():
     machine = replay("before F6", [("drill", "F6-2", "is refused"), ("join_workers_early",)])
     assert machine.get_advice().step.endswith("but this one has workers; call the lead")
+
+
+def test_an_acceptance_lasts_while_the_same_failure_is_found():
+    failure = ("check", "E.0", "fails")
+    machine = replay("done", [failure, ("accept",), failure])
+    assert machine.log.current.records["E.0"].verdict is Verdict.ACCEPTED
 
 
 def is_kept(gate, steps=(), earlier="PASS", *, has_own_change=False, **fields):
@@ -122,6 +128,7 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("before F6", [("drill", "F6-2R", "meets an obstacle"), ("join_workers_early",)]),
         ("adopted", [("drill", "C.5", "is killed"), ("restore_by_hand",)]),
         ("before F6", [("drill", "F6-2", "is refused")]),
+        ("before F6", [("drill", "F6-3", "fails"), ("adopt", ADOPTIONS[0])]),
     ],
 )
 def test_the_advice_leads_to_the_end(start, steps):

@@ -11,6 +11,7 @@ from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.records.applylog.record import LineKind, parse_name_set
 from rke2_acceptance.records.applylog.state.attestation_requests import list_requests
 from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, waits_for_restore
+from rke2_acceptance.records.applylog.state.valid_records import was_measured
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -127,6 +128,10 @@ def _resume_adoption(due: Sequence[GateStatus], unadopted_ids: set[str]) -> DueR
     ]
     # An adoption does not supply these attestations, so the ordinary steps must ask for them.
     if any(status.gate.attested and not status.gate.adoptable for status in adopted):
+        return None
+    # An attestation cannot override a measured failure, so the adoption would be BLOCKED.
+    records = (status.record for status in adopted if status.gate.adoptable and status.record)
+    if any(was_measured(record) and not record.verdict.satisfies_dependents for record in records):
         return None
     instruction = "finish the adoption: name who vouches for this phase, and where it is recorded"
     return DueRun(adopted, (instruction,), is_adoption=True)

@@ -14,8 +14,8 @@ _PAGE_HEADER = """\
 
 # Common alerts and their findings
 
-If you know the alerts of kubernetes-mixin, node-mixin and etcd's mixin, this table tells you which
-finding of the [health checks](health.md) reports the same problem. Of these {total} common alerts,
+This table maps the alerts of kubernetes-mixin, node-mixin and etcd's mixin to the
+findings of the [health checks](health.md). Of these {total} common alerts,
 {covered} have such a finding. The project's tests simulate each problem to confirm its finding.
 
 An alert watches a metric all the time, whereas a health run reads the cluster once. The findings

@@ -20,7 +20,7 @@ Gates, drills and checks import these names from `rke2_acceptance.api`, which st
 release to release. **Every other module is internal** and may change.
 `pytest --lab --fixtures` describes the fixtures.
 
-This page only names the members that mainly the suite itself uses. `help()` describes them.
+This page only names members that are obvious, or mainly for the suite. `help()` describes them.
 """
 SECTIONS = {
     "Declaring gates and checks": (
@@ -46,17 +46,16 @@ SECTIONS = {
     ),
 }
 _DESCRIBED_MEMBERS = {
-    "Gate": "id phase title scope drill needs_authorization attested creates depends_on requires",
+    "Gate": "id title drill needs_authorization attested creates depends_on requires",
     "Context": (
-        "cluster check now wait limits query record warn isolate for_each_node evaluate require "
-        "require_eventually"
+        "check now wait query record warn isolate for_each_node evaluate require require_eventually"
     ),
     "HealthContext": "leave_out applies measure_growth measure_duration require",
     "Cluster": (
-        "name versions bastion nodes network keepalived limits images names has admin_host "
+        "versions bastion nodes images names has admin_host "
         "api_endpoint etcd_nodes api_servers control_planes workers first_control_plane node"
     ),
-    "Node": "name address role data_dir runs_etcd runs_api_server ip_addresses",
+    "Node": "name address data_dir ip_addresses",
     "HostCommand": "host command limit secret stdin is_literal",
     "Finding": (
         "observed where expected hint cause code details level urgency diagnose fix symptom_of "
@@ -68,13 +67,16 @@ _DESCRIBED_MEMBERS = {
     ),
     "CommandDrill": "context node fault_command undo_command probe hold timeout",
     "DrillContext": (
-        "cluster run gate add_note record_fact or_placeholder read_stdout evaluate require "
+        "run add_note record_fact or_placeholder read_stdout evaluate require "
         "wait_until_passes pause require_throughout change"
     ),
     "Undo": "node command effect after run gate command_timeout retry_interval stops_steps",
     "Step": "title node argv timeout mode script",
     "AllowedGap": "cause at within longest",
     "AvailabilityMonitor": "mark",
+    "CommandResult": "stdout at cut login_noise text stderr_text stderr_lines",
+    "Phase": "marker position",
+    "Observer": "command_on observer_for or_placeholder",
     "Fix": "__new__ effects requires otherwise",
 }
 """The members that authors of tests need. Other classes have all their members described."""

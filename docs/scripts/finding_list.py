@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from docs.scripts.markdown import format_sentence, format_table
+from docs.scripts.markdown import format_sentence
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS, Check
 from rke2_acceptance.cluster.inventory.limits import Limits
 from rke2_acceptance.cluster.queries.findings import Level
@@ -17,23 +17,22 @@ from rke2_acceptance.common.findings.catalog import (
 from rke2_acceptance.components.nodes.start_rules.host_rules import HOST_RULES
 
 TARGET = Path(__file__).parents[1] / "findings.md"
-_HEALTH_TESTS = Path(__file__).parents[2] / "tests" / "health" / "test_health.py"
 _PAGE_HEADER = """\
 <!-- `make docs` generates this page with docs/scripts/finding_list.py. -->
 
 # Findings
 
-The output shows a code, such as `H11.memory`, for each finding. This page says what each code
-means, with its repair below it. `rke2-acceptance explain H11.memory` explains one code.
+Each code has its meaning and its repair, which `rke2-acceptance explain H11.memory` also prints.
+`rke2-acceptance list checks` says what each check's PASS means.
 
 - A finding that is marked **warning** does not fail its check. The mark **UNKNOWN** means that the
   check was inconclusive.
 - The thresholds on this page are the defaults. To change one, set the key in parentheses in the
-  inventory's [`limits`](limits.md).
+  inventory's [`limits`](limits.md), where times are in seconds unless the key names a unit.
 
-The findings of the [health checks](#the-health-checks) come first. Those of
+After health come
 [preflight](#preflight), [the host rules](#host-rules), [the network test](#the-network-test) and
-[`backup verify`](#the-verification-of-a-backup) follow.
+[`backup verify`](#the-verification-of-a-backup).
 """
 _HOST_RULES_HEADER = """\
 ## Host rules
@@ -77,7 +76,6 @@ _LARGER_UNITS = {
 }
 _PROSE_FORMS = {
     r"^It fails, but only warns": "The check only warns",
-    r"^It (warns|fails) after (\d+ minutes)\.": r"The check \1 once this has lasted \2.",
     r"^It (warns|fails|only warns|is UNKNOWN)": r"The check \1",
     r", it (warns|only warns)": r", the check \1",
     r"^Exactly one server must hold it": "Exactly one server must hold the address",
@@ -110,13 +108,8 @@ def format_anchor(check: Check) -> str:
 
 
 def _format_index() -> str:
-    """Return a table of the health checks, with the first line of each test's docstring."""
-    source = _HEALTH_TESTS.read_text("utf-8")
-    claims = dict(re.findall(r'(?s)@check\("(H\d+)"\).*?"""(.+?)(?:"""|\n)', source))
-    rows = [
-        (f"[{check.id} {check.name}]({format_anchor(check)})", claims[check.id]) for check in CHECKS
-    ]
-    return format_table(("Check", "What a PASS means"), rows)
+    """Return a list of links to the health checks."""
+    return "".join(f"- [{check.id} {check.name}]({format_anchor(check)})\n" for check in CHECKS)
 
 
 def _render_section(title: str, codes: Iterable[str], first_codes: dict[str, str]) -> Iterator[str]:

@@ -23,32 +23,24 @@ _PAGE_HEADER = """\
 
 # Gates
 
-This page lists the [gates of the runbook](#gates-of-the-runbook), with which you bring up a
-cluster, and the [gates of a roll](#gates-of-a-roll), which is an upgrade or a maintenance.
-To learn what a gate checks and what to do if it fails, run `rke2-acceptance explain C.3`
-with the id of that gate.
+These are the [gates of the runbook](#gates-of-the-runbook) and [of a roll](#gates-of-a-roll).
+`rke2-acceptance explain C.3` says what a gate checks, and what to do if it fails.
 
 ## Gates that are left out
 
-Some gates need a *part* that not every cluster has, such as keepalived or Cilium. The
-[inventory](inventory.md) sets your cluster's parts. A gate that needs a missing part is left out
-and gets no verdict. For example, C.3 is left out on a cluster without keepalived. Other gates then
-do not wait for C.3, but they still wait for the prerequisites of C.3. If all the gates that you
-selected are left out, the run exits 4.
+A gate that needs a missing [part](inventory.md#parts) is left out and gets no verdict. Later gates
+still wait for its prerequisites. If all selected gates are left out, the run exits 4.
 
 Removing a part from the inventory does not hide a failed gate. Later runs and `status` warn about
-the failure, and the runbook's final checklist, the Definition of Done, stays incomplete until the
-gate passes.
+the failure, and the Definition of Done stays incomplete until the gate passes.
 
-The part `runbook-site` means that the cluster is set up with the built-in runbook. Any other
-cluster has only the phases C, D2 and W, with these differences:
+A cluster without the part `runbook-site` has only the phases C, D2 and W, with these differences:
 
 - You can run the phases in any order, without [adopting](runbook/adopting.md) earlier phases.
 - Selecting a drill also runs its read-only prerequisites: C.1 to C.4 before C.5 or C.6, and
   D2.nodes and D2.coredns before W-1 or W-2.
 - C.3 runs only on the servers that have an API server.
-- A drill that is not safe on your cluster is left out. For example, C.6 never stops a cluster's
-  only server.
+- A drill that is not safe on your cluster is left out.
 
 ## Gates of the runbook
 
@@ -56,11 +48,11 @@ The gates run in the order of this page. A gate is BLOCKED until its prerequisit
 passed, in the same run or in an earlier run. `--with-prerequisites` adds the prerequisites to the
 run, except for drills. Once the agents have joined, phase 0 is no longer a prerequisite.
 
-The tables use the [runbook's words](glossary.md), and `cp01` is the first server.
+The tables use the [runbook's words](glossary.md), and `cp01` is the first server. A gate without a
+mark only reads.
 
 | Mark | Meaning |
 |---|---|
-| No mark | The gate only reads. |
 | **drill** | The gate disrupts the cluster, and needs `--authorize=NAME`. |
 | **authorized** | The gate prepares a drill, and needs `--authorize=NAME`. |
 | **creates** | The gate creates temporary objects. `-m "not creates"` skips the gate. |
@@ -82,12 +74,11 @@ After an [adoption](runbook/adopting.md), it waits only for phase D2, unless W-1
 _ROLL_HEADER = """\
 ## Gates of a roll
 
-An [upgrade](upgrades.md) and a [maintenance](maintenance.md) have the same four steps. The column
-"Kinds" limits a gate to upgrades or to some kinds of maintenance. A gate that does not apply to a
-node, such as `node.etcd` on an agent, is left out.
+An [upgrade](upgrades.md) and a [maintenance](maintenance.md) have the same four steps. A gate that
+does not apply to a node, such as `node.etcd` on an agent, is left out.
 
 The *target* is the RKE2 version to which you upgrade, and the *release label* is the node label
-that lets a Plan upgrade a node. The [glossary](glossary.md) has the other terms.
+that lets a Plan upgrade a node.
 
 If a gate is marked **acceptable**, you can
 [continue despite its failure](upgrades.md#accepting-a-known-failure).

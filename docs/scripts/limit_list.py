@@ -5,7 +5,6 @@ import re
 from dataclasses import fields
 from pathlib import Path
 
-from docs.scripts.finding_list import format_anchor
 from docs.scripts.markdown import format_table
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 from rke2_acceptance.cluster.inventory.limits import Limits
@@ -17,17 +16,15 @@ _PAGE_HEADER = """\
 
 # Limits
 
-You can set the timeouts and thresholds on this page in the inventory. A message about a timeout
-names its key. For example, this gives slow hosts 30 seconds for each command:
+You can set the timeouts and thresholds on this page in the inventory. For example:
 
 ```yaml
 limits: {command: 30}
 ```
 
 Times are in seconds, unless the key's name has another unit. If a default comes from the
-[runbook or its handbook](runbook/phases.md), its row names the section. IDs such as C.6 name
-[gates](gates.md), and "health" means the [health checks](health.md). The [glossary](glossary.md)
-explains the other terms. A threshold of health links to the findings that explain it.
+[runbook or its handbook](runbook/phases.md), its row names the section. Most thresholds of health
+are described with their [findings](findings.md) instead, which give their keys and defaults.
 """
 _SECTIONS = {
     "connect": "Connections and commands",
@@ -38,18 +35,16 @@ _SECTIONS = {
     "drain": "The drain and reboot drills",
     "encryption_settles": "Encryption, Ceph and Argo CD",
     "roll_node": "Upgrades and maintenance",
-    "certificate_fail_days": "Health of certificates, etcd and hosts",
-    "transition": "Health of workloads and Kubernetes",
-    "pod_addresses_used_percent": "Health of Cilium and Argo CD",
+    "certificate_fail_days": "Health",
 }
 """The title of each section, by the limit with which it starts."""
-_MAX_LINKS = 3
+_MAX_FINDINGS = 3
 """A limit that more findings share is easier to understand from its own description."""
 _RUNBOOK_DEFAULT = re.compile(r"^((?:Runbook|Handbook)[^:]*): (.*)")
 
 
 def render() -> str:
-    """Return the page, with a row for the default and the docstring of each limit."""
+    """Return the page, with a row for the default and the docstring of each general limit."""
     source = "".join(map(inspect.getsource, Limits.__mro__[:-1]))
     docstrings = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', source))
     sections: dict[str, list[tuple[str, str, str]]] = {}
@@ -59,9 +54,8 @@ def render() -> str:
             rows = sections.setdefault(title, [])
         default = str(limit.default).removesuffix(".0")
         meaning = _format_meaning(docstrings[limit.name])
-        links = _list_finding_links(limit.name)
-        if title.startswith("Health") and 0 < len(links) <= _MAX_LINKS:
-            meaning = f"See {', '.join(links)}."
+        if title == "Health" and 0 < _count_findings(limit.name) <= _MAX_FINDINGS:
+            continue
         rows.append((f"`{limit.name}`", default, meaning))
     blocks = [_PAGE_HEADER]
     for title, rows in sections.items():
@@ -69,14 +63,10 @@ def render() -> str:
     return "\n".join(blocks)
 
 
-def _list_finding_links(name: str) -> list[str]:
-    """Return a link to each finding of health whose description states the limit."""
-    return [
-        f"[`{code}`](findings.md{format_anchor(check)})"
-        for check in CHECKS
-        for code in check.codes
-        if name in load_catalog()[code].limit_names
-    ]
+def _count_findings(name: str) -> int:
+    """Return how many findings of health state the limit in their descriptions."""
+    codes = [code for check in CHECKS for code in check.codes]
+    return sum(name in load_catalog()[code].limit_names for code in codes)
 
 
 def _format_meaning(docstring: str) -> str:

@@ -40,6 +40,7 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.cluster.transport import lazy_kubernetes
 from rke2_acceptance.common.findings.attestations import Attestation
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated
+from rke2_acceptance.components.argocd.argocd import ArgoCd, check_installed_elsewhere
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, OPERATOR_LOGS
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS, format_unlisted_node_hint
@@ -349,6 +350,21 @@ def assert_csi_rolled_out(rollouts: Rollouts, wait: Wait, cluster: Cluster) -> N
     require_no_findings(check_rollout_completes_in_time(poll, cluster, wait, policy))
 
 
+def about_node(name: str) -> list[Subject]:
+    """Return the `subjects` of a failure that this node's events and logs may explain."""
+    return [Subject(Kind.NODE, name)]
+
+
+def about_workload(namespace: str, name: str) -> list[Subject]:
+    """Return the `subjects` of a failure that this workload's events and logs may explain."""
+    return [Subject(Kind.WORKLOAD, f"{namespace}/{name}")]
+
+
+def assert_not_installed_elsewhere(argocd: ArgoCd) -> None:
+    """Assert that Argo CD was not installed into another namespace than the inventory's."""
+    require_no_findings(check_installed_elsewhere(argocd))
+
+
 def assert_bastion_set_up(setup: BastionState, cluster: Cluster) -> None:
     """Assert that the bastion has its checkout, its tools and a current kubeconfig."""
     require_no_findings(bastion.check_bastion_setup(setup, cluster))
@@ -470,7 +486,7 @@ def assert_only_workers_are_labelled(kube: ApiClient, cluster: Cluster, record: 
                 name,
                 Diagnose("kubectl get nodes -o wide"),
                 may_be_effect=True,
-                subjects=[Subject(Kind.NODE, name)],
+                subjects=about_node(name),
             ):
                 assert name in values, f"{name} is not registered under that name"
         for name in sorted(workers & values.keys()):

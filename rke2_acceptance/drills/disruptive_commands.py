@@ -71,6 +71,8 @@ _SUDO_LONG_OPTIONS: Final = (
     *("askpass", "background", "list", "login", "non-interactive", "preserve-env", "set-home"),
     *("shell", "stdin", "chdir=", "group=", "other-user=", "prompt=", "user="),
 )
+_COMMAND_OPTIONS: Final = frozenset({"-c", "--command"})
+_FLOCK_OPTION_PATTERN: Final = re.compile(r"-.*|\d[\d.]*")
 _SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh", "ksh", "su"})
 
 _PREFIX_PATTERN: Final = re.compile(
@@ -384,14 +386,14 @@ def _find_wrapped_command(program: str, arguments: list[str]) -> list[str]:
     """Return the arguments that an unknown program, such as `flock`, seems to run as a command."""
     if program == "find" and "-exec" not in arguments:
         return []
-    if program == "flock" and "-c" not in arguments:
+    if program == "flock" and _COMMAND_OPTIONS.isdisjoint(arguments):
         # Its first operand is the lock file, and the rest is the command.
-        return list(dropwhile(_PREFIX_PATTERN.fullmatch, arguments))[1:]
+        return list(dropwhile(_FLOCK_OPTION_PATTERN.fullmatch, arguments))[1:]
     for position, argument in enumerate(arguments):
         name = basename(argument)
         if name in {"systemctl", *_SHELLS} or _KILLALL in name:
             return arguments[position:]
-        if argument == "-c" and program in {"flock", "runuser", "script"}:
+        if argument in _COMMAND_OPTIONS and program in {"flock", "runuser", "script"}:
             return ["sh", *arguments[position:]]
     return []
 

@@ -13,11 +13,11 @@ from rke2_acceptance.api import (
     require_no_findings,
 )
 from rke2_acceptance.cluster.queries.polling import node_ready_policy
-from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
 
 from ..helpers import (
     Record,
+    about_node,
     are_not_ready_taints,
     assert_after_join,
     assert_agent_stays_joined,
@@ -109,7 +109,7 @@ def test_the_control_planes_have_their_taint(
             name,
             Diagnose("kubectl get nodes -o wide"),
             may_be_effect=True,
-            subjects=[Subject(Kind.NODE, name)],
+            subjects=about_node(name),
         ):
             assert name in taints, f"{name} is not registered under that name"
     for name, observed in taints.items():
@@ -177,7 +177,7 @@ def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Recor
         node.name,
         Diagnose("kubectl get nodes -o wide"),
         may_be_effect=True,
-        subjects=[Subject(Kind.NODE, node.name)],
+        subjects=about_node(node.name),
     ):
         spec = client.CoreV1Api(kube).read_node(node.name).spec
     taints = format_taints(spec.taints)
@@ -187,7 +187,7 @@ def test_no_taint_is_left_on_a_worker(kube: ApiClient, node: Node, record: Recor
         node.name,
         hint,
         may_be_effect=are_not_ready_taints(spec.taints),
-        subjects=[Subject(Kind.NODE, node.name)],
+        subjects=about_node(node.name),
     ):
         assert not taints, f"{node.name} has the taint {', '.join(taints)}, expected none"
     record("observed", describe_taints({node.name: taints}))

@@ -16,7 +16,6 @@ from rke2_acceptance.api import (
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.polling import cilium_start_policy
-from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
 from rke2_acceptance.components.cilium.endpoints import (
@@ -50,6 +49,8 @@ from ..helpers import (
     SHOW_CILIUM_LOGS,
     Record,
     Statement,
+    about_node,
+    about_workload,
     allow_untracked_after_done,
     assert_after_cilium_starts,
     assert_bastion_set_up,
@@ -214,7 +215,7 @@ def test_an_agent_serves_each_control_plane(
     record_pod_nodes(record, "agents", pods)
     pods = exclude_replaced_pods(pods)
     hint = Diagnose("kubectl -n kube-system describe daemonset cilium")
-    with softly(hint=hint, may_be_effect=True, subjects=CILIUM_AGENT.subjects):
+    with softly(hint=hint, may_be_effect=True, subjects=about_workload("kube-system", "cilium")):
         assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
         assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.control_planes)
 
@@ -222,7 +223,7 @@ def test_an_agent_serves_each_control_plane(
     not_ready = "node.cilium.io/agent-not-ready"
     for name in (server.name for server in cluster.control_planes):
         hint = SHOW_CILIUM_LOGS if name in nodes else Diagnose("kubectl get nodes")
-        with softly(name, hint, may_be_effect=True, subjects=[Subject(Kind.NODE, name)]):
+        with softly(name, hint, may_be_effect=True, subjects=about_node(name)):
             assert name in nodes, f"{name} is not registered"
             taints = [taint.key for taint in nodes[name].spec.taints or []]
             assert not_ready not in taints, f"{name} still has the taint {not_ready}"

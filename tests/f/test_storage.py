@@ -27,7 +27,6 @@ from rke2_acceptance.components.ceph.csi.settings import (
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
 )
-from rke2_acceptance.components.pods.system_components import CSI_NODE_PLUGIN, CSI_PROVISIONER
 from rke2_acceptance.components.preconditions.checkouts import (
     check_checkout_on_clean_main,
 )
@@ -46,6 +45,7 @@ from ..helpers import (
     History,
     Record,
     Statement,
+    about_workload,
     assert_after_csi_starts,
     assert_csi_rolled_out,
     check_softly,
@@ -167,7 +167,7 @@ def test_the_driver_may_be_installed_with_what_there_is(
     then=assert_csi_rolled_out,
     hint=Diagnose("helm -n kube-system status ceph-csi-rbd"),
     may_be_effect=True,
-    subjects=CSI_NODE_PLUGIN.subjects,
+    subjects=about_workload("kube-system", "ceph-csi-rbd-nodeplugin"),
 )
 def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook F2: `kubectl -n kube-system get pods -l app=ceph-csi-rbd` → all Running.
@@ -187,9 +187,14 @@ def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) 
     assert plugins, "no CSI pod has the label component=nodeplugin"
     check_softly(assert_pods_ready, others, "Ceph CSI")
     check_softly(assert_pods_ready, plugins, "CSI node plugin")
-    with softly(may_be_effect=True, subjects=CSI_PROVISIONER.subjects):
+    with softly(
+        may_be_effect=True, subjects=about_workload("kube-system", "ceph-csi-rbd-provisioner")
+    ):
         assert "provisioner" in components, "no CSI pod has the label component=provisioner"
-    with softly(hint=Diagnose(plugin_hint), subjects=CSI_NODE_PLUGIN.subjects):
+    with softly(
+        hint=Diagnose(plugin_hint),
+        subjects=about_workload("kube-system", "ceph-csi-rbd-nodeplugin"),
+    ):
         assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)
     assert_pods_on_inventory_nodes(plugins, "CSI node plugin", cluster)
     record("observed", describe_ready_pods(pods, "Ceph CSI"))

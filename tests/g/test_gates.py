@@ -16,7 +16,6 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings, require_only_warnings
 from rke2_acceptance.cluster.queries.results import value_or_unknown
-from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_count
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
@@ -29,7 +28,6 @@ from rke2_acceptance.components.argocd.application import (
 from rke2_acceptance.components.argocd.argocd import (
     APPLICATION_CONTROLLER,
     ARGOCD_SERVER,
-    check_installed_elsewhere,
 )
 from rke2_acceptance.components.argocd.cli import (
     check_argocd_versions,
@@ -58,6 +56,9 @@ from ..helpers import (
     History,
     Record,
     Statement,
+    about_workload,
+    assert_not_installed_elsewhere,
+    check_softly,
     client,
     describe_ready_pods,
     record_pod_states,
@@ -113,14 +114,11 @@ def test_the_seven_pods_of_argo_cd_run(
             components |= {(name, kind) for kind in owners}
 
     if not long_running:
-        with softly():
-            require_no_findings(check_installed_elsewhere(argocd))
+        check_softly(assert_not_installed_elsewhere, argocd)
     # A workload without pods may not exist either, so it cannot be described.
     hint = Diagnose(f"kubectl -n {namespace} get deployments,statefulsets")
     for name, kind in owner_kinds.items():
-        with softly(
-            name, hint, may_be_effect=True, subjects=[Subject(Kind.WORKLOAD, f"{namespace}/{name}")]
-        ):
+        with softly(name, hint, may_be_effect=True, subjects=about_workload(namespace, name)):
             assert (name, kind) in components, f"{name} has 0 pods, expected 1"
     for name, pod in long_running:
         with softly(pod.metadata.name, Diagnose(f"kubectl -n {namespace} get pods -o wide")):

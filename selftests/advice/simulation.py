@@ -371,6 +371,9 @@ class Session:
             attempt.record_error("call", error)
             attempt.acceptance = accepted_gates.find_lasting_acceptance(run, attempt)
         record = run.finish_gate(attempt)
+        if record.adopted and record.gate in {"C.6", "F6-2", "F6-2R"}:
+            # Only a later C.6 proves the outages that were adopted.
+            self.world.proven_drills.discard("C.6")
         results = DependencyManager.getManager(item, "session").results
         results[key] = dependencies._build_result(passed=attempt.call_completed)
         if isinstance(attempt.errors.get("call"), UndoFailedError):

@@ -79,10 +79,7 @@ class StateMachine:
             self.run(f"'--accept={record.gate}: it is known' --operator=Ada")
 
     def adopt(self, arguments):
-        run = self.run(arguments)
-        if run and any(record.adopted for record in run.records):
-            # Only a later C.6 proves the outages that were adopted.
-            self.world.proven_drills.discard("C.6")
+        self.run(arguments)
 
     def add_worker(self):
         self.world.worker_count = min(self.world.worker_count + 1, ALL_WORKERS)
@@ -155,8 +152,6 @@ class StateMachine:
         for record in session.run.records if session.run and not is_checking_undo else ():
             problem = f"{session}: {record.key} is {record.verdict}: {record.summary}"
             assert record.verdict.satisfies_dependents, f"the advice does not pass: {problem}"
-        if command.options.adopt:
-            self.world.proven_drills.discard("C.6")
         # The runbook performs the restore test as a whole, so F6-3 brings F6-2 with it.
         repeated = set(session.repeated_drills) - {"F6-2"}
         assert not repeated, f"the advice repeats a drill that has passed: {session}"

@@ -61,6 +61,22 @@ def test_a_failed_restore_test_needs_the_lead_once_workers_have_joined():
     assert machine.get_advice().step.endswith("but this one has workers; call the lead")
 
 
+@pytest.mark.parametrize(
+    ("start", "gate_id", "outcome"),
+    [
+        ("before F6", "F6-2", "is killed"),
+        ("after F6", "F6-3", "is killed"),
+        ("after F6", "F6-2R", "meets an obstacle"),
+    ],
+)
+def test_an_unfinished_restore_test_needs_the_lead_once_workers_have_joined(
+    start, gate_id, outcome
+):
+    machine = replay(start, [("drill", gate_id, outcome), ("end_freeze",), ("join_workers_early",)])
+    machine.assert_advice_leads_to_the_end()
+    assert machine.get_advice().step.startswith(f"STOP: {gate_id} was left unfinished")
+
+
 def test_an_acceptance_lasts_while_the_same_failure_is_found():
     failure = ("check", "E.0", "fails")
     machine = replay("done", [failure, ("accept",), failure])
@@ -129,6 +145,12 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("adopted", [("drill", "C.5", "is killed"), ("restore_by_hand",)]),
         ("before F6", [("drill", "F6-2", "is refused")]),
         ("before F6", [("drill", "F6-3", "fails"), ("adopt", ADOPTIONS[0])]),
+        ("before F6", [("join_workers_early",), ("follow_advice",)]),
+        ("running", [("run", "-m gate_b"), ("run", "-m gate_c"), ("drill", "C.5", "is killed")]),
+        (
+            "running",
+            [("adopt", ADOPTIONS[4]), ("adopt", ADOPTIONS[1]), ("drill", "W-1", "is killed")],
+        ),
     ],
 )
 def test_the_advice_leads_to_the_end(start, steps):

@@ -412,8 +412,13 @@ def _advise_on_due_gates(statuses: Sequence[GateStatus], log: LogState) -> Advic
         if reason := drill_advice.explain_too_late(record, log):
             # No adoption overrides a measured failure, so the gates that are due would be BLOCKED.
             return Advice(f"STOP: {record.key} is {record.verdict}, and {reason}; call the lead")
+    unfinished = drill_advice.list_unfinished_drills(statuses, log)
+    for gate in unfinished:
+        if reason := log.rules.explain_too_late(gate, has_workers=log.current.has_workers):
+            return Advice(f"STOP: {gate.id} was left unfinished, and {reason}; call the lead")
     format_command = make_command_formatter(log, for_gates=True)
-    if find_step_to_adopt(log):
+    # An unfinished drill would block the adoption, so it is run first, as a gate that is due.
+    if find_step_to_adopt(log) and not unfinished:
         *choice, command = list_adoption_steps(log, format_command)
         return Advice(command, choice)
     if log.has_unknown_runbook:

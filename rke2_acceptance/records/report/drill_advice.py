@@ -13,11 +13,12 @@ from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from rke2_acceptance.procedures.model.gate import Gate
     from rke2_acceptance.procedures.model.procedure import TaskGraph
     from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.state.gate_status import GateStatus
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
 _CLEAR_LATCH_OPTION: Final = "--clear-latch=NAME: what was repaired"
@@ -59,6 +60,21 @@ def has_restore_test(log: LogState) -> bool:
         return bool(restore and (restore.verdict.satisfies_dependents or was_measured(restore)))
     following = (gate for gate in GATES if gate.drill and restore.gate in gate.depends_on)
     return all(gate.id in records for gate in following)
+
+
+def list_unfinished_drills(statuses: Iterable[GateStatus], log: LogState) -> list[Gate]:
+    """Return the open drills that were killed, or that a repeated restore test did not reach.
+
+    Only drills that an adoption would otherwise attest are returned.
+    """
+    stale_keys = log.historical.records.keys() - log.current.records.keys()
+    return [
+        status.gate
+        for status in statuses
+        if status.gate.drill and status.gate.adoptable
+        if not (status.counts_as_done or status.caveat)
+        if status.key in stale_keys or log.current.find_unfinished_attempt(status.gate.id)
+    ]
 
 
 def describe_repair(record: GateRecord) -> str:

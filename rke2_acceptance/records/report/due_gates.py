@@ -69,7 +69,7 @@ def list_due_runs(statuses: Sequence[GateStatus], log: LogState) -> list[DueRun]
     for phase in graph.steps:
         in_phase = [status for status in statuses if status.gate.phase is phase]
         due_in_phase = [status for status in due if status.gate.phase is phase]
-        if adoption := _resume_adoption(due_in_phase, unadopted_ids):
+        if adoption := _resume_adoption(due_in_phase, unadopted_ids, log):
             runs.append(adoption)
             due_in_phase = [status for status in due_in_phase if status not in adoption.statuses]
         if due_in_phase:
@@ -119,7 +119,9 @@ def _list_unadopted_gates(log: LogState) -> set[str]:
     return named.difference(record.gate for record in records)
 
 
-def _resume_adoption(due: Sequence[GateStatus], unadopted_ids: set[str]) -> DueRun | None:
+def _resume_adoption(
+    due: Sequence[GateStatus], unadopted_ids: set[str], log: LogState
+) -> DueRun | None:
     """Return the run that adopts a phase which an earlier adoption did not reach, or else None."""
     if unadopted_ids.isdisjoint(status.gate.id for status in due):
         return None
@@ -132,6 +134,9 @@ def _resume_adoption(due: Sequence[GateStatus], unadopted_ids: set[str]) -> DueR
     # An attestation cannot override a measured failure, so the adoption would be BLOCKED.
     records = (status.record for status in adopted if status.gate.adoptable and status.record)
     if any(was_measured(record) and not record.verdict.satisfies_dependents for record in records):
+        return None
+    # The same is true of a drill that was killed.
+    if any(log.current.find_unfinished_attempt(status.gate.id) for status in adopted):
         return None
     instruction = "finish the adoption: name who vouches for this phase, and where it is recorded"
     return DueRun(adopted, (instruction,), is_adoption=True)

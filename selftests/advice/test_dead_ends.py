@@ -144,6 +144,7 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("before F6", [("drill", "F6-2R", "meets an obstacle"), ("join_workers_early",)]),
         ("adopted", [("drill", "C.5", "is killed"), ("restore_by_hand",)]),
         ("before F6", [("drill", "F6-2", "is refused")]),
+        ("before F6", [("drill", "F6-2", "is refused"), ("drill", "C.6", "is refused")]),
         ("before F6", [("drill", "F6-3", "fails"), ("adopt", ADOPTIONS[0])]),
         ("before F6", [("join_workers_early",), ("follow_advice",)]),
         ("running", [("run", "-m gate_b"), ("run", "-m gate_c"), ("drill", "C.5", "is killed")]),

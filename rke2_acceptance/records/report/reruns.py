@@ -46,7 +46,15 @@ def find_unblocked_failure(
         for status in statuses
         if _holds_back_dependents(status) and evaluator.can_block(status.gate)
     )
-    for record in failing:
+    has_refusal = any(record.is_refusal for record in failing)
+
+    def waits_for_refusal(record: GateRecord) -> bool:
+        """Return whether the re-run is part of the restore test, which a refusal holds back."""
+        gate = graph.get_gate(record.gate)
+        is_restore_test = gate.phase in graph.rules.whole_steps
+        return has_refusal and is_restore_test and not needs_escalation(gate, record, log)
+
+    for record in sorted(failing, key=waits_for_refusal):
         selected = list_gates_to_rerun(record, graph)
         if not any(
             not failing_ids.isdisjoint(graph.get_transitive_prerequisites(gate.id))

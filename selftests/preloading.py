@@ -12,7 +12,6 @@ from pathlib import Path
 # Each of these caches something that it reads from the package's own files.
 LOADERS = {
     "records.applylog.redaction.suite_text": "_load_vocabulary",
-    "records.applylog.state.checkpoint": "_hash_sources",
     "common.findings.catalog": "load_catalog",
     "lab.components.argocd.manifest": "get_manifest_sha256",
     "cluster.queries.known_causes": "load_known_lines",

@@ -114,7 +114,7 @@ def test_an_invalid_checkpoint_is_ignored(tmp_path, damage):
 
 def test_a_checkpoint_of_other_code_is_ignored(tmp_path, monkeypatch):
     folder = write_log(tmp_path)
-    monkeypatch.setattr(checkpoint, "_hash_sources", lambda: b"another release")
+    monkeypatch.setattr(checkpoint, "_SOURCES_HASH", b"another release")
     assert checkpoint.load_checkpoint(folder) is None
 
 

@@ -10,7 +10,6 @@ import io
 import pickle
 from contextlib import suppress
 from enum import Enum
-from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -100,13 +99,16 @@ def load_checkpoint(folder: Path) -> tuple[ChainVerifier, Any] | None:
 
 def _compute_digest(payload: bytes) -> bytes:
     """Return a SHA-256 digest of the payload combined with the hash of the source code."""
-    digest = hashlib.sha256(_hash_sources())
+    digest = hashlib.sha256(_SOURCES_HASH)
     digest.update(payload)
     return digest.digest()
 
 
-@cache
 def _hash_sources() -> bytes:
     """Return a hash of the code that interprets the log. Other code may read it differently."""
     paths = sorted(path for pattern in _SOURCE_PATTERNS for path in PACKAGE_DIR.glob(pattern))
     return hashlib.sha256(b"".join(path.read_bytes() for path in paths)).digest()
+
+
+# This is read at import, because the checkout may be updated during a run.
+_SOURCES_HASH: Final = _hash_sources()

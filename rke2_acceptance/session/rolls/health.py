@@ -282,6 +282,7 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
         details=details,
         code=main.code,
         cause=main.cause,
+        subjects=main.subjects,
         remaining={
             f"{member.where}: {unit}": count
             for member in members

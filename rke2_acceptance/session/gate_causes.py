@@ -43,9 +43,6 @@ _MAX_AGE_SECONDS: Final = 15.0
 _HOST_CAUSES: Final = frozenset(
     {Cause.RKE2_DOWN, Cause.ETCD_DOWN, Cause.API_DOWN, Cause.UNREGISTERED}
 )
-_POD_CAUSES: Final = frozenset(
-    {Cause.CILIUM_AGENT, Cause.CILIUM_OPERATOR, Cause.HUBBLE_RELAY, Cause.COREDNS}
-)
 
 
 @dataclass
@@ -53,7 +50,7 @@ class CauseFinder:
     """Measures and examines the faults behind the failed gates of one run.
 
     Attributes:
-        examine_objects: Explains the pods that some findings are about.
+        examine_objects: Explains the pods and other subjects that some findings name.
     """
 
     run: RunState
@@ -159,7 +156,7 @@ class CauseFinder:
         self, attempt: GateAttempt, used: Sequence[Finding], causes: Causes
     ) -> list[Explanation]:
         """Store the causes in the attempt's facts, and return the explanations of the deepest."""
-        roots = [cause for cause in used if not cause.symptom_of]
+        roots = [cause for cause in used if not causes.find(cause.symptom_of)]
         self._examine([root for root in roots if root.id not in self._explanations], causes)
         cluster = self.run.cluster
         may_send = self.run.graph.rules.has_api_access(attempt.gate.phase)
@@ -201,7 +198,7 @@ class CauseFinder:
                 has_open_restore=self._has_open_restore(),
             )
             rows = [msgspec.structs.replace(row, findings=(ids[row.node],)) for row in examined]
-        if pods := [root for root in roots if root.code in _POD_CAUSES]:
-            rows += self.examine_objects(pods)
+        if others := [root for root in roots if root.subjects and root.code not in _HOST_CAUSES]:
+            rows += self.examine_objects(others)
         for root in roots:
             self._explanations[root.id] = [row for row in rows if root.id in row.findings]

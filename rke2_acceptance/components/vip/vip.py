@@ -47,7 +47,7 @@ _CHECK_VRRP = (
     "if it runs on each holder, check VRRP: router ID, peers, IP protocol 112"
 )
 _ALLOW_VRRP = Fix(
-    "Allow VRRP (IP protocol 112) between them, and compare their keepalived settings.",
+    "Compare their keepalived settings. Allow VRRP (IP protocol 112) if it is blocked.",
     Effect.HARMLESS,
 )
 _CHECK_SCRIPT = "it should have given the VIP up: look at its check script, whose weight must be 0"

@@ -368,6 +368,13 @@ def test_a_card_is_a_stop_only_if_a_gate_has_failed(run_gates):
     assert card.status is CardStatus.UNKNOWN
 
 
+def test_the_card_of_a_missing_vip_quotes_a_running_keepalived(run_gates):
+    line = '{"__REALTIME_TIMESTAMP":"1","MESSAGE":"Netlink reports eth9 down"}\n'
+    journal = reply("rke-cp01", "journalctl -u keepalived", line)
+    (card,) = run_gates(["B.3"], "vip-nowhere", changes=[journal])
+    assert "Netlink reports eth9 down" in get_text(card)
+
+
 def test_the_card_quotes_the_journal_of_keepalived(run_gates):
     line = '{"__REALTIME_TIMESTAMP":"1","MESSAGE":"(VI_1) interface eth9 doesn\'t exist"}\n'
     journal = reply("rke-cp01", "journalctl -u keepalived", line)

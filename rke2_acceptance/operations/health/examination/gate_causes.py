@@ -31,6 +31,7 @@ from rke2_acceptance.cluster.queries.results import (
     parse_stdout,
     require_success,
 )
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.causes import Cause, is_shown_by_gate
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import sanitize
@@ -467,16 +468,17 @@ def _add_endpoint_cause(causes: Causes, cluster: Cluster, vip: VipStatus | Unkno
         blamed = [causes.find(fault.on(name) for fault in faults) for name in servers]
         if not all(blamed) and any(isinstance(status.vip, Unknown) for status in vip.nodes):
             return
+        working = [name for name, fault in zip(servers, blamed, strict=True) if not fault]
         finding = Finding(
             f"no server holds the VIP {cluster.network.vip}",
             expected="expected 1",
             code=Cause.VIP_UNASSIGNED,
             details=[] if all(blamed) else [_describe_candidates(servers, blamed)],
             hint=format_unit_hint(", ".join(servers), "keepalived"),
+            subjects=[Subject(Kind.KEEPALIVED, name) for name in working],
         )
         # One working server is enough to hold the VIP.
-        pairs = zip(servers, blamed, strict=True)
-        scripts = [Cause.CHECK_SCRIPT.on(name) for name, fault in pairs if not fault]
+        scripts = [Cause.CHECK_SCRIPT.on(name) for name in working]
         deeper = scripts or [cause.id for cause in blamed if cause]
         causes.add(finding, Cause.VIP_UNASSIGNED, Cause.ENDPOINT_DOWN, symptom_of=deeper)
         return

@@ -40,6 +40,11 @@ _KERNEL_ERROR: Final = re.compile(
     r"|failed(mount|mapvolume).*(deadline ?exceeded|timed out|already exists|mkfs|fsck)"
 )
 """Matches the errors of a pod that the kernel's Ceph client can have caused."""
+_GUESSES_FROM_ERRNO: Final = {
+    "ceph-login-refused": re.compile(r"\bauth"),
+    "ceph-unreachable": re.compile(r"socket (closed|error)|connect error|session lost"),
+}
+"""The causes that a mapping's error number suggests, with the kernel's lines that support them."""
 _COMPARED_LENGTH: Final = 40
 _GENERIC_CAUSES: Final = {
     "ceph-secret-unreadable": Strength.KNOWN_ERROR,
@@ -108,7 +113,19 @@ def quote_kernel(reader: ObjectReader, pod: PodSummary, step: Step, handles: Seq
     users = [other for other in reader.pods.values() if other.node == pod.node and other.claims]
     texts = log.text.splitlines()
     lines = reduce_kernel_log(texts, handles, error_text, is_only_user=len(users) == 1)
+    if lines:
+        step.quotes = [_drop_unsupported_guess(quote, lines) for quote in step.quotes]
     step.add_reasons([Quote(source, line, log.command) for line in lines])
+
+
+def _drop_unsupported_guess(quote: Quote, kernel_lines: Sequence[DecisiveLine]) -> Quote:
+    """Return the quote without the guess from its error number if the kernel has another reason."""
+    cause = quote.line.cause
+    support = _GUESSES_FROM_ERRNO.get(cause.name) if cause else None
+    if support is None or any(support.search(line.quote) for line in kernel_lines):
+        return quote
+    general_cause = load_known_lines().causes["ceph-map-failed"]
+    return replace(quote, line=replace(quote.line, cause=general_cause))
 
 
 def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:

@@ -74,6 +74,8 @@ _PRIVATE_PART: Final = re.compile(
 """Matches an object or Helm values that an error repeats, and the name in a client's DNS query."""
 _UNFINISHED_ERROR: Final = re.compile(r"(:|=<|\.(yaml|tpl|txt):\d+:\d+)$")
 """Matches the end of a line whose error goes on below. Helm 4 begins with the template's place."""
+_BARE_STATUS: Final = re.compile(r'exit status \d+("|$)')
+"""Matches an error that has only a command's status. The command's output comes before it."""
 _UNSPECIFIC: Final = re.compile(
     r"probe (failed|errored)|(timed out waiting for the condition|deadline exceeded)\W*$"
 )
@@ -112,6 +114,10 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
             strength = Strength.ERROR if is_recent else Strength.HINT
             is_last = has_exited and index == end and line.level is not LogLevel.WARNING
             candidates.append(Candidate(line, Strength.EXIT if is_last else strength))
+        elif is_at_exit and _BARE_STATUS.search(parsed[end].key):
+            is_command_output = line.level is LogLevel.WARNING and not _TRACE.match(line.key)
+            if is_command_output:
+                candidates.append(Candidate(line, Strength.ERROR))
     return _choose_best(candidates)
 
 

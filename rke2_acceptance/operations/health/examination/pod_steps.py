@@ -33,6 +33,7 @@ from rke2_acceptance.operations.health.examination.node_steps import (
 from rke2_acceptance.operations.health.examination.pod_preconditions import measure_preconditions
 from rke2_acceptance.operations.health.examination.pod_reduction import reduce_pod_log
 from rke2_acceptance.operations.health.examination.reduction import Strength, find_decisive_lines
+from rke2_acceptance.operations.health.examination.shared_reduction import Focus
 from rke2_acceptance.operations.health.examination.steps import (
     Step,
     follow_error,
@@ -246,7 +247,10 @@ def _quote_log(
         lines = find_decisive_lines({Log(container.name): entries}, 0.0, has_started=True)
     else:
         lines = reduce_pod_log(texts, has_exited=has_exited)
-    step.add_quotes(f"{step.label} ({container.name})", lines, log.command)
+    # A platform's pod also logs errors about the tenants' objects on which it works.
+    focus = Focus([str(pod)], tenant_namespaces=reader.tenant_namespaces)
+    further = [line for line in lines[1:] if not focus.names_other_tenant(line.quote.lower())]
+    step.add_quotes(f"{step.label} ({container.name})", [*lines[:1], *further], log.command)
 
 
 def _examine_events(reader: ObjectReader, pod: PodSummary, step: Step) -> None:

@@ -254,7 +254,7 @@ def _select_attempts(journal: list[Line], now: float) -> tuple[list[Line], float
             is_stopping = True
         elif not is_stopping:
             current.append(line)
-    if previous and not _has_ended(current):
+    if previous and not _has_ended(current) and not _repeats_new_error(current, previous):
         time_to_failure = min(previous[-1].at - previous[0].at, 2 * RECENT_SECONDS)
         if now - current[0].at <= time_to_failure + 2 * _EXIT_SECONDS:
             current = previous + current
@@ -262,6 +262,20 @@ def _select_attempts(journal: list[Line], now: float) -> tuple[list[Line], float
         # Static pods outlive the unit, and may be waiting in their back-off.
         since = max(since, current[0].at - RECENT_SECONDS)
     return current, since
+
+
+def _repeats_new_error(current: list[Line], previous: list[Line]) -> bool:
+    """Return whether an attempt is stuck at an error that the whole previous one did not have."""
+    if not _STARTING.match(previous[0].key):
+        return False
+    earlier_shapes = {line.shape for line in previous}
+    counts = Counter(
+        line.shape
+        for line in _select_since_progress(current, 0.0)
+        if line.shape not in earlier_shapes and not (line.is_noise or line.is_secondary)
+        if _rate_unknown(line, is_notable=True)
+    )
+    return any(count > 1 for count in counts.values())
 
 
 def _mark_last_error(journal: list[Line]) -> None:

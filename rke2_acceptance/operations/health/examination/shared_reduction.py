@@ -40,7 +40,8 @@ if TYPE_CHECKING:
 
 _OBJECT: Final = re.compile(
     r"\b(?:app(?:lication|-qualified-name)?|pvc?|claim|volume(?:attachment|_?id)?|key|object|req-id"
-    r"|(?:k8s)?pod(?:name)?|service(?:name)?|\w{0,30}policy(?:name)?|repo(?:url)?|grpc\.method)"
+    r"|(?:k8s)?pod(?:name)?|service(?:name)?|\w{0,30}policy(?:name)?|repo(?:url)?|grpc\.method"
+    r"|deployment|(?:stateful|replica|daemon)set|cronjob|ingress|dnsname|fqdn)"
     r'(?:=|": ?|(?<=req-id): | (?=\\?["\']))\\?["\']?[^\s",]{1,300}'
     r'|(?:sync(?:ing)?|processing) \\?["\'][^\s"\']{1,300}'
     r"|[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|\b(?:pvc|csi)-[\da-f][\da-f-]{7,}"
@@ -48,7 +49,10 @@ _OBJECT: Final = re.compile(
 )
 """Matches the ways in which controllers name the object or the request that a line is about."""
 _WORD: Final = re.compile(r"[\w-]+(?:\.[\w-]+)*")
-_NAMESPACE: Final = re.compile(r'(?<![\w./-])([\w-]+)/\w|namespaces?[\\"=:/ ]{1,5}([\w-]+)')
+_NAMESPACE: Final = re.compile(
+    r'(?<![\w./-])([\w-]+)/\w|(?:namespaces?[\\"=:/ ]{1,5}|system:serviceaccount:)([\w-]+)'
+)
+_NAMESPACE_AND_NAME: Final = re.compile(r'(?=.*namespace(=|":))(?=.*\bname(=|":))')
 _TIME: Final = re.compile(
     r'(?:^[IWEF]|(?:^|\b(?:time|ts)"?[=:] ?"?)\d{4}-)(\d\d)-?(\d\d)[ T](\d\d:\d\d:\d\d)'
 )
@@ -79,17 +83,20 @@ _CEPH_CONNECTION: Final = re.compile(
 """The kernel logs these after the reason for which it has lost a connection, if it knows one."""
 
 _KEEPALIVED_START: Final = re.compile(r"starting keepalived|reloading")
+_KEEPALIVED_RECOVERY: Final = re.compile(r"entering (master|backup) state")
 _KEEPALIVED_STATES: Final = (
-    (
-        re.compile(r"script.*(disabling|not found|does not exist|cannot be)|disabling track"),
-        _KEEPALIVED_START,
-    ),
+    (re.compile(r"script.*(disabling|not found|does not exist|cannot be)"), _KEEPALIVED_START),
+    (re.compile(r"disabling track"), _KEEPALIVED_START),
     (re.compile(r"netlink reports \S+ down|interface \S+ down"), re.compile(r"reports \S+ up")),
     (re.compile(r"vrrp_script\S+ (failed|timed.out)"), re.compile(r"vrrp_script\S+ succeeded")),
-    (re.compile(r"entering fault state"), re.compile(r"entering (master|backup) state")),
+    # The line that gives the reason is followed by one that does not.
+    (re.compile(r"entering fault state \S"), _KEEPALIVED_RECOVERY),
+    (re.compile(r"entering fault state"), _KEEPALIVED_RECOVERY),
 )
 """The states that keepalived logs only once, best first, each with the line that ends it."""
-_KEEPALIVED_ERROR: Final = re.compile(r"not present in|bogus|wrong|expect|lower priority|\bcant\b")
+_KEEPALIVED_ERROR: Final = re.compile(
+    r"not (present in|a unicast peer)|bogus|wrong|expect|lower priority|\bcant\b"
+)
 _KEEPALIVED_ROUTINE: Final = re.compile(r"auth_pass|dynamic link|default user")
 
 
@@ -106,14 +113,23 @@ class Focus:
         names = [re.escape(name.lower()) for name in self.names if name]
         if not names:
             return False
-        objects = " ".join(_OBJECT.findall(text)) or text
-        return bool(re.search(rf"(?<![\w.-])({'|'.join(names)})(?![\w-])", objects))
+        subject = re.compile(rf"(?<![\w.-])({'|'.join(names)})(?![\w-]|\.git\b)")
+        objects = _OBJECT.findall(text) or [text]
+        # A name such as `root` can also be an ordinary word, or the name of a tenant's object.
+        return any(subject.search(item) and not self.names_other_tenant(item) for item in objects)
+
+    def names_other_tenant(self, text: str) -> bool:
+        """Return whether text in lower case names a tenant's namespace other than the subject's."""
+        mentioned = set(map("".join, _NAMESPACE.findall(text)))
+        own = {name.partition("/")[0] for name in self.names}
+        return not self.tenant_namespaces.isdisjoint(mentioned - own)
 
     def is_about_program(self, text: str) -> bool:
         """Return whether a line in lower case names no object that the program works on."""
         namespaces = map("".join, _NAMESPACE.findall(text))
         return (
             not _OBJECT.search(text)
+            and not _NAMESPACE_AND_NAME.match(text)
             and self.tenant_namespaces.isdisjoint(namespaces)
             and self.other_nodes.isdisjoint(_WORD.findall(text))
         )

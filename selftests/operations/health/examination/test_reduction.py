@@ -15,6 +15,7 @@ from rke2_acceptance.operations.health.examination.log_reader import (
     build_log_requests,
     parse_log,
 )
+from rke2_acceptance.operations.health.examination.pod_reduction import reduce_pod_log
 from rke2_acceptance.operations.health.examination.reduction import (
     MAX_QUOTE_LENGTH,
     Strength,
@@ -336,6 +337,23 @@ def test_a_shutdown_request_explains_the_next_slow_attempt():
     shutdown = logrus("error", "Shutdown request received: odd")
     journal = [900, STARTING, 300, shutdown, EXITED, STARTING, 1, WAITING]
     assert reduce(journal=journal)[0].strength is Strength.EXIT
+
+
+def test_an_earlier_exit_is_over_once_the_next_attempt_repeats_another_error():
+    restart = [BAD_TOKEN, EXITED, STARTING, NO_SUPERVISOR, NO_SUPERVISOR]
+    (line,) = reduce(journal=[STARTING, *restart])
+    assert "CA certs" in line.quote
+    for beginning in ([STARTING, NO_SUPERVISOR], []):
+        assert "different token" in reduce(journal=[*beginning, *restart])[0].quote
+    waiting = [STARTING, BAD_TOKEN, EXITED, STARTING, WAITING, WAITING]
+    assert "different token" in reduce(journal=waiting)[0].quote
+
+
+def test_a_commands_output_is_quoted_if_the_exit_has_only_its_status():
+    output = [logrus("warning", "the gearbox is jammed"), logrus("warning", "+ clean up")]
+    lines = reduce_pod_log([*output, logrus("fatal", "setup: exit status 2")], has_exited=True)
+    assert [line.quote for line in lines] == ["setup: exit status 2", "the gearbox is jammed"]
+    assert len(reduce_pod_log([*output, UNKNOWN_EXIT], has_exited=True)) == 1
 
 
 def test_a_single_error_before_a_long_wait_is_quoted_only_as_a_last_resort():

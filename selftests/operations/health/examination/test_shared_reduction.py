@@ -19,7 +19,9 @@ from rke2_acceptance.operations.health.examination.shared_reduction import (
 )
 
 FOCUS = Focus(
-    ["shop/data", "root", "agent-1", "git.example"], frozenset({"agent-10"}), frozenset({"shop"})
+    ["shop/data", "root", "agent-1", "git.example"],
+    frozenset({"agent-10"}),
+    frozenset({"shop", "billing"}),
 )
 
 
@@ -54,6 +56,13 @@ NOT_QUOTED = {
     "another node": [klog("E", "no addresses for agent-10")] * 2,
     "another lookup": [UPSTREAM.format("private.git.example")] * 2,
     "a tenant's object": [klog("E", "cannot update shop/orders")] * 2,
+    "a repository with the subject's name": [klog("E", "no https://h.example/a/root.git")] * 2,
+    "a tenant's object with the subject's name": [argocd("billing/root")] * 2,
+    "the subject's name as a word": [klog("E", "billing/web must not run as root")] * 2,
+    "a tenant's account": [klog("E", "system:serviceaccount:billing:web is forbidden")] * 2,
+    "a workload without pods": [klog("E", '"Failed" deployment="new/web" node="agent-1"')] * 2,
+    "an object in two fields": [klog("E", '"Failed" namespace="new" name="web"')] * 2,
+    "a client's lookup": ['level=error msg="Proxy failed" dnsName=private.example.'] * 2,
     "an old error": [OF_CLAIM, FORBIDDEN, klog("I", "Probing the driver", minute=45)],
     "a solved error": [OF_CLAIM, klog("I", '"Succeeded" PVC="shop/data"')],
     "an error during the start": [FORBIDDEN, klog("I", "Started provisioner controller")],
@@ -105,6 +114,8 @@ def test_the_kernels_lines_about_the_volume(log, error, quotes):
 
 SCRIPT_FAILED = "VRRP_Script(check_api) failed (exited with status 7)"
 FAULT = "(VI_1) Entering FAULT STATE"
+NO_ADDRESS = "(VI_1) entering FAULT state (no IPv4 address for interface)"
+UNSAFE_SCRIPT = "Unsafe permissions found for script '/etc/check.sh' - disabling."
 BAD_ADVERT = "(VI_1) received an invalid passwd!"
 
 
@@ -115,6 +126,9 @@ BAD_ADVERT = "(VI_1) received an invalid passwd!"
         ([SCRIPT_FAILED, "VRRP_Script(check_api) succeeded"], 0, []),
         ([FAULT, "(VI_1) Entering BACKUP STATE"], 0, []),
         ([SCRIPT_FAILED, "Starting Keepalived v2.2.8"], 0, []),
+        ([NO_ADDRESS, FAULT], 9000, [NO_ADDRESS]),
+        ([NO_ADDRESS, FAULT, "(VI_1) Entering BACKUP STATE"], 0, []),
+        ([UNSAFE_SCRIPT, "Disabling track script check due to insecure"], 0, [UNSAFE_SCRIPT]),
         ([BAD_ADVERT], 0, [BAD_ADVERT]),
         ([BAD_ADVERT], 9000, []),
         (["(Line 9) invalid value 'hunter2' of auth_pass"], 0, []),

@@ -15,6 +15,7 @@ from rke2_acceptance.operations.health.examination.examine import examine_nodes
 from selftests.operations.health.examination.test_objects import (
     DNS,
     SYSTEM,
+    crash,
     event,
     list_log_requests,
     log,
@@ -154,6 +155,34 @@ def test_each_source_is_quoted_without_its_secret_even_if_no_cause_is_known(lab)
     # The responses to secret requests are not stored as evidence.
     journals = [request for request in lab.requests if "journalctl" in repr(request)]
     assert all(request.secret for request in [*journals, *list_log_requests(lab.requests)])
+
+
+@pytest.mark.parametrize(
+    ("kernel_line", "blames_login"),
+    [
+        ("rbd: rbd0: failed to blocklist client1: -13", False),
+        ("libceph: auth protocol 'cephx' mauth authentication failed: -13", True),
+    ],
+)
+def test_the_kernels_reason_overrules_an_error_number(lab, kernel_line, blames_login):
+    (row,) = run_on_lab(
+        lab,
+        lambda ctx: explain(ctx, SUBJECTS["kernel"]),
+        claim("bound", "Bound", volumeName="pv-1"),
+        merge("PersistentVolume", VOLUME, name="pv-1"),
+        *unmounted_pod("mapper", "rbd: map failed: (13) Permission denied"),
+        journal(WORKER, "kernel", kernel_line),
+    )
+    assert kernel_line in str(row.logged)
+    assert ("login" in row.suspect) == blames_login
+
+
+def test_an_error_about_a_tenant_is_not_quoted_beside_a_crash(run_health):  # noqa: F811
+    text = 'level=error msg="Cannot restore" pod=default/orders\nlevel=fatal msg="it is jammed"'
+    tenant = pod("orders", {"ready": True, "state": {"running": {}}}, namespace="default")
+    cards, _ = run_health(tenant, *crash(DNS, text), checks=["H17"])
+    assert "it is jammed" in str(cards)
+    assert "orders" not in str(cards)
 
 
 def test_no_pods_log_is_read_if_the_inventory_forbids_it(lab):

@@ -88,9 +88,7 @@ def _check_next_step(reports, log, records):
     due = {
         gate_status.gate.id
         for gate_status in list_gate_statuses(log)
-        # A killed attempt holds later drills back, even if an earlier one has passed.
         if not gate_status.counts_as_done
-        or log.current.find_unfinished_attempt(gate_status.gate.id)
     }
     selected = {gate.id for gate in step.command.gates}
     assert step.command.attested or selected & due - stuck, status(reports)

@@ -107,5 +107,6 @@ class NextStep:
         """Return the step that `status` advises for these reports."""
         text = status(reports)
         first = re.search(r"(?ms)^first: (.*)^next: ", text)
+        first = first or re.search(r"(?m)^next: .*(call the lead), who decides", text)
         commands = commands_in(text.splitlines()[-1])
         return cls(commands[0] if commands else None, first[1] if first else "")

@@ -7,6 +7,7 @@ from rke2_acceptance.procedures import gates
 from rke2_acceptance.records.applylog.chain import read_log_lines
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.applylog.state.refusals import list_clearing_gates
 from rke2_acceptance.records.report.advice import was_interrupted
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
 from rke2_acceptance.records.report.findings import get_record_findings
@@ -23,7 +24,7 @@ def check_run(reports, ended):
     for screen in (ended.screen, status(reports)):
         for command in commands_in(screen):
             _check_command(command, reports, screen)
-    _check_reruns(ended.screen, records)
+    _check_reruns(ended.screen, records, log)
     _check_next_step(reports, log, records)
 
 
@@ -60,11 +61,14 @@ def _check_command(command, reports, screen):
         assert not any(gate.needs_authorization for gate in command.gates), screen
 
 
-def _check_reruns(screen, records):
+def _check_reruns(screen, records, log):
     """Assert that each card's `re-run` selects a failed gate, and follows all other advice."""
     failed = {record.gate for record in records if record.verdict in FAILING_VERDICTS}
     # A fault that blocks gates has a card too.
     failed |= {record.gate for record in records if record.facts.get("causes")}
+    # What a refused drill has found is checked by read-only gates.
+    for refusal in (record for record in records if record.is_refusal):
+        failed |= {gate.id for gate in list_clearing_gates(refusal, log.build_graph())}
     for card in re.split(r"(?m)^(?=\S)", screen):
         rerun = re.search(r"(?m)^  re-run +(pytest .*)", card)
         if rerun and card.startswith(("STOP", "FAIL", "UNKNOWN")):

@@ -77,6 +77,22 @@ def test_an_unfinished_restore_test_needs_the_lead_once_workers_have_joined(
     assert machine.get_advice().step.startswith(f"STOP: {gate_id} was left unfinished")
 
 
+@pytest.mark.thorough
+def test_an_accepted_gate_is_repaired_before_the_restore_test_continues():
+    steps = [
+        ("drill", "F6-2", "is killed"),
+        ("drill", "C.6", "fails"),
+        ("follow_advice",),
+        ("check", "0.6", "is inconclusive"),
+        ("drill", "F6-2R", "is killed"),
+        ("accept",),
+    ]
+    machine = replay("after F6", steps)
+    assert machine.log.current.records["0.6"].verdict is Verdict.ACCEPTED
+    machine.assert_advice_leads_to_the_end()
+    assert machine.log.current.records["0.6"].verdict is Verdict.PASS
+
+
 def test_an_acceptance_lasts_while_the_same_failure_is_found():
     failure = ("check", "E.0", "fails")
     machine = replay("done", [failure, ("accept",), failure])

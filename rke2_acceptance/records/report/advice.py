@@ -22,6 +22,7 @@ from rke2_acceptance.records.applylog.record import (
     LineKind,
     parse_name_set,
 )
+from rke2_acceptance.records.applylog.state.acceptances import list_restore_obstacles
 from rke2_acceptance.records.applylog.state.ended_freeze import has_freeze_ended
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.refusals import list_open_refusals
@@ -477,7 +478,15 @@ def _advise_on_killed_drills(statuses: Sequence[GateStatus], log: LogState) -> A
 
 
 def _adjust_if_blocked(advice: Advice, key: str, log: LogState) -> Advice:
-    """Return the advice, or the way past the obstacle if the last attempt at it was BLOCKED."""
+    """Return the advice, or the way past the obstacle if it would be or has been BLOCKED."""
+    graph = log.build_graph()
+    for gate in map(graph.get_gate, advice.gate_ids):
+        if accepted_ids := list_restore_obstacles(gate, log, graph):
+            accepted = graph.get_gate(accepted_ids[0])
+            options = build_rerun_options(graph, [accepted])
+            command = make_command_formatter(log, for_gates=True)(*options)
+            repair = f"repair what {accepted.id} reports; its acceptance blocks the restore test"
+            return Advice(command, [repair], gate_ids=[accepted.id])
     record = log.latest_records.get(key)
     if (
         record is None

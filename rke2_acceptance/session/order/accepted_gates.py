@@ -62,12 +62,8 @@ def _list_differences(run: RunState, attempt: GateAttempt, earlier: GateRecord) 
 
 def find_restore_obstacle(run: RunState, gate: Gate) -> Finding | None:
     """Return a finding if the gate is part of the restore test, and an acceptance forbids that."""
-    if gate.phase is not acceptances.find_restore_step(run.graph):
-        return None
     log = run.ledger.read()
-    accepted = {record.gate for record in log.current.records.values() if record.acceptance}
-    allowed = run.graph.procedure.ids_acceptable_before_restore
-    if not (gate_ids := sorted(accepted.difference(allowed))):
+    if not (gate_ids := acceptances.list_restore_obstacles(gate, log, run.graph)):
         return None
     command = make_command_formatter(log)(f"--gate={','.join(gate_ids)}")
     return Finding(

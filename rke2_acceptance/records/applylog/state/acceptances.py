@@ -62,6 +62,14 @@ def find_restore_step(graph: TaskGraph) -> Step | None:
     return graph.get_gate(gate_id).phase if gate_id in graph.positions else None
 
 
+def list_restore_obstacles(gate: Gate, log: LogState, graph: TaskGraph) -> list[str]:
+    """Return the ids of the accepted gates that forbid this gate, if it is in the restore test."""
+    if not gate.needs_authorization or gate.phase is not find_restore_step(graph):
+        return []
+    accepted = {record.gate for record in log.current.records.values() if record.acceptance}
+    return sorted(accepted.difference(graph.procedure.ids_acceptable_before_restore))
+
+
 def get_plan_digest(facts: Mapping[str, JSON]) -> JSON:
     """Return the SHA-256 of the saved plan that a gate has read, or None."""
     return dict_or_empty(facts.get("plan")).get("sha256")

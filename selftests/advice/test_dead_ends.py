@@ -93,6 +93,18 @@ def test_an_accepted_gate_is_repaired_before_the_restore_test_continues():
     assert machine.log.current.records["0.6"].verdict is Verdict.PASS
 
 
+def test_a_later_gate_is_accepted_only_once_the_restore_test_has_passed_again():
+    acceptance = "'--accept=E.0: it is known' --operator=Ada"
+    machine = replay("after F6", [("check", "E.0", "fails")])
+    machine.run("--gate=F6-2R --authorize=Grace", {"F6-2R": "is refused"})
+    machine.run(acceptance)
+    assert machine.log.current.records["E.0"].verdict is Verdict.FAIL
+
+    machine.follow_advice()
+    machine.run(acceptance)
+    assert machine.log.current.records["E.0"].verdict is Verdict.ACCEPTED
+
+
 def test_an_acceptance_lasts_while_the_same_failure_is_found():
     failure = ("check", "E.0", "fails")
     machine = replay("done", [failure, ("accept",), failure])

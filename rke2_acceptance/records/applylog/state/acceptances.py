@@ -125,9 +125,11 @@ def _check_gate(gate: Gate, log: LogState, graph: TaskGraph) -> Iterator[str]:
         yield f"it does not apply to this cluster ({graph.left_out[gate.id]})."
     step = find_restore_step(graph)
     allowed = graph.procedure.ids_acceptable_before_restore
+    # If the restore test is due again, it and a later gate's acceptance would block each other.
+    has_restore_test = graph.rules.restore_gate in log.historical.records
     if (
         step
-        and gate.phase.position < step.position
+        and (gate.phase.position < step.position or has_restore_test)
         and gate.id not in allowed
         and _is_due(step, log, graph)
     ):

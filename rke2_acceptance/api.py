@@ -82,7 +82,8 @@ from rke2_acceptance.cluster.queries.results import (
     require_known,
     require_success,
 )
-from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
+from rke2_acceptance.cluster.queries.subjects import Subject
+from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition, Premise
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.procedures.gates import Gate, GateScope, Phase
 from rke2_acceptance.procedures.model.gate import Step as ProcedureStep
@@ -236,6 +237,7 @@ __all__ = [
     "Pod",
     "PodSpec",
     "Precondition",
+    "Premise",
     "ProcedureStep",
     "ProxmoxNode",
     "Query",
@@ -255,6 +257,7 @@ __all__ = [
     "StepLogger",
     "StepMode",
     "StopMethod",
+    "Subject",
     "Taint",
     "TcpConnected",
     "TcpProbe",

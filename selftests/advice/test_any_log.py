@@ -14,7 +14,6 @@ from selftests.advice.state_machine import draw_sequence, find_violation, shorte
 
 SEQUENCES = 2_000
 SEQUENCES_IN_CI = 60
-EXTENDED_CASES = 4
 
 
 @pytest.fixture(autouse=True)
@@ -42,7 +41,6 @@ def test_the_first_sequences_keep_the_invariants():
 
 @pytest.mark.thorough
 @pytest.mark.extended
-@pytest.mark.parametrize("part", range(EXTENDED_CASES))
-def test_all_other_sequences_keep_the_invariants(part):
-    for seed in range(SEQUENCES_IN_CI + part, SEQUENCES, EXTENDED_CASES):
+def test_all_other_sequences_keep_the_invariants():
+    for seed in range(SEQUENCES_IN_CI, SEQUENCES):
         check_seed(seed)

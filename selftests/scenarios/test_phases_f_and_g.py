@@ -48,7 +48,7 @@ EXPECTED_CAUSES = {
     "bound-and-not-mountable": "the node gets no answer from Ceph's monitors or OSDs",
     "claim-stays-pending": "the driver's call hangs",
     "healthy": "login and capabilities are untested until F2.bound",
-    "image-stays": "caps do not permit this operation",
+    "image-stays": "because of the user's caps for the pool",
     "osd-host-blocked": "1 of 3 OSD hosts cannot be reached",
 }
 

@@ -25,7 +25,9 @@ def test_scenario(path, tmp_path):
     compare(result, lambda key: expected(scenario, key))
     assert set(result.verdicts) == set(REPLAYED)
     if path.stem == "cannot-be-asked":
-        assert "look for a syntax error" in result.console
+        # The cards with a program's own error come first, and leave room only for this headline.
+        assert "ansible-inventory exited with status 1" in result.console
+        assert "look for a syntax error" in result.verdicts["0.5"][1]
         assert "the file all.yml could not be parsed" in result.console
         assert "fetch origin" not in result.console
 

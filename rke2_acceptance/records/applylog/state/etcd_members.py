@@ -54,43 +54,51 @@ class MemberHistory:
 
     def detect_restore(self, line: LogLine) -> bool:
         """Add an identity line, and return whether it shows that etcd was restored."""
-        seen = _parse_members(line)
+        observed_members = _parse_members(line)
         revisions = dict_or_empty(line.fields.get("revisions"))
         decreases = [
             _has_decreased(revisions.get(node), previous)
             for node, previous in self._revisions.items()
         ]
         self._revisions = dict(revisions) or self._revisions
-        renamed = self._update_members(seen, has_lower_revision=any(decreases))
+        renamed = self._update_members(observed_members, has_lower_revision=any(decreases))
         are_all_renamed = bool(renamed) and renamed == self._members.keys()
         if are_all_renamed or (decreases and all(decreases)):
-            self._members = seen
+            self._members = observed_members
             return True
-        self._members = seen | self._members
+        self._members = observed_members | self._members
         return False
 
-    def _update_members(self, seen: dict[str, _Member], *, has_lower_revision: bool) -> set[str]:
+    def _update_members(
+        self, observed_members: dict[str, _Member], *, has_lower_revision: bool
+    ) -> set[str]:
         """Update the known members, and return the servers whose new name is no replacement.
 
         Those keep their old name here, because a restore renames the members one at a time.
         """
         members = self._members
-        known = members.keys() & seen.keys()
-        renamed = {node for node in known if seen[node].name != members[node].name}
-        unchanged = known - renamed
-        members.update({node: seen[node] for node in unchanged})
+        common_servers = members.keys() & observed_members.keys()
+        renamed = {
+            node for node in common_servers if observed_members[node].name != members[node].name
+        }
+        unchanged = common_servers - renamed
+        members.update({node: observed_members[node] for node in unchanged})
         # Without an unchanged member, a server that is not seen may be the one that was restored.
-        has_peer = bool(unchanged) or (len(known) > 1 and known == members.keys())
-        has_hidden_rename = any(members[node].renamed_at for node in members.keys() - known)
+        has_peer = bool(unchanged) or (len(common_servers) > 1 and common_servers == members.keys())
+        has_hidden_rename = any(
+            members[node].renamed_at for node in members.keys() - common_servers
+        )
         can_be_replaced = has_peer and not has_lower_revision and not has_hidden_rename
-        if can_be_replaced and all(members[node].is_replaced_by(seen[node]) for node in renamed):
-            members.update({node: seen[node] for node in renamed})
+        if can_be_replaced and all(
+            members[node].is_replaced_by(observed_members[node]) for node in renamed
+        ):
+            members.update({node: observed_members[node] for node in renamed})
             return set()
         for node in renamed:
             member = members[node]
-            member.renamed_at = member.renamed_at or seen[node].seen_at
+            member.renamed_at = member.renamed_at or observed_members[node].seen_at
             # If only the creation time is missing, a later line can still show a replacement.
-            if seen[node].node_created_at or not can_be_replaced:
+            if observed_members[node].node_created_at or not can_be_replaced:
                 member.may_be_restored = True
         return renamed
 

@@ -105,6 +105,22 @@ def test_a_later_gate_is_accepted_only_once_the_restore_test_has_passed_again():
     assert machine.log.current.records["E.0"].verdict is Verdict.ACCEPTED
 
 
+@pytest.mark.parametrize(
+    ("outcome", "selection"),
+    [("is killed", "-m gate_e"), ("fails", "-m destructive --authorize=Grace")],
+)
+def test_a_blocked_gate_advises_no_adoption_that_would_be_blocked(outcome, selection):
+    machine = replay("running", [("run", "-m gate_b"), ("run", "-m gate_c")])
+    assert "--adopt=c," in machine.run(selection).records[0].summary
+
+    machine.drill("C.5", outcome)
+    machine.end_freeze()
+    summary = machine.run(selection).records[0].summary
+    assert "--adopt" not in summary
+    assert "so it cannot be adopted" in summary
+    machine.assert_advice_leads_to_the_end()
+
+
 def test_an_acceptance_lasts_while_the_same_failure_is_found():
     failure = ("check", "E.0", "fails")
     machine = replay("done", [failure, ("accept",), failure])

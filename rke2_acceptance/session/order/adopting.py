@@ -14,6 +14,7 @@ from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state.valid_records import was_measured
 from rke2_acceptance.records.report.advice import (
     ADD_ONS_FACT,
+    find_step_to_adopt,
     list_adoption_steps,
     make_command_formatter,
 )
@@ -86,8 +87,18 @@ def explain_missing_adoption(run: Run, missing_phase: Step) -> tuple[str, list[s
     reason = (
         f"this cluster is already running ({description}), and {missing_part} is not in the log"
     )
+    return reason, advise_adoption(run, add_ons)
+
+
+def advise_adoption(run: Run, add_ons: list[str] | None = None) -> list[str]:
+    """Return the steps that adopt the open phases, unless a drill would block that adoption."""
     log = run.ledger.read()
-    return reason, list_adoption_steps(log, make_command_formatter(log), add_ons)
+    step = find_step_to_adopt(log)
+    for gate in run.graph.gates:
+        is_needed = step and gate.adoptable and gate.phase.position <= step.position
+        if is_needed and (obstacle := _find_obstacle(run, gate, is_adopted=True)):
+            return [f"{obstacle}, so it cannot be adopted; see `rke2-acceptance status`"]
+    return list_adoption_steps(log, make_command_formatter(log), add_ons)
 
 
 def _has_root_application(run: Run) -> bool:
@@ -141,17 +152,9 @@ def attest_instead_of_running(item: pytest.Item, run: Run, gate: Gate) -> None:
     """
     from rke2_acceptance.session.arguments.adoption import NOT_DONE
 
-    log, adopted = run.ledger.read(), run.adoption.get(gate.id)
-    earlier = map(log.historical.records.get, run.graph.list_keys(gate))
-    for record in (*log.open_undos, *earlier) if adopted else ():
-        if record and was_measured(record) and not record.verdict.satisfies_dependents:
-            reason = (
-                f"{record.key} is {record.verdict} in this log; an attestation cannot override that"
-            )
-            raise NotRunError(Verdict.BLOCKED, reason)
-    if gate.drill and log.current.find_unfinished_attempt(gate.id):
-        reason = f"an attempt at {gate.id} has not finished; an attestation cannot override that"
-        raise NotRunError(Verdict.BLOCKED, reason)
+    adopted = run.adoption.get(gate.id)
+    if obstacle := _find_obstacle(run, gate, is_adopted=adopted is not None):
+        raise NotRunError(Verdict.BLOCKED, f"{obstacle}; an attestation cannot override that")
     statement = run.require_statement()
     if adopted and adopted.details["result"] == NOT_DONE:
         reason = (
@@ -161,6 +164,18 @@ def attest_instead_of_running(item: pytest.Item, run: Run, gate: Gate) -> None:
         raise NotRunError(Verdict.DEFERRED, reason)
     vars(item)["fixturenames"] = []
     item.stash[_SKIP_TEST_BODY] = True
+
+
+def _find_obstacle(run: Run, gate: Gate, *, is_adopted: bool) -> str | None:
+    """Return the measured failure or the unfinished attempt that forbids attesting the gate."""
+    log = run.ledger.read()
+    earlier = map(log.historical.records.get, run.graph.list_keys(gate))
+    for record in (*log.open_undos, *earlier) if is_adopted else ():
+        if record and was_measured(record) and not record.verdict.satisfies_dependents:
+            return f"{record.key} is {record.verdict} in this log"
+    if gate.drill and log.current.find_unfinished_attempt(gate.id):
+        return f"an attempt at {gate.id} has not finished"
+    return None
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -57,6 +57,18 @@ def _list_subjects(finding: Finding, *kinds: Kind) -> list[Subject]:
     return [subject for subject in finding.subjects if subject.kind in kinds]
 
 
+def _withhold_repairs_if_split(
+    explanations: list[Explanation], findings: Sequence[Finding]
+) -> list[Explanation]:
+    """Return the explanations, without their repairs if there are several etcd clusters."""
+    from rke2_acceptance.session.cause_matching import has_split_etcd
+
+    if not has_split_etcd(findings):
+        return explanations
+    # No server may be started or changed until someone has chosen the cluster to keep.
+    return [msgspec.structs.replace(row, fix=()) for row in explanations]
+
+
 @dataclass
 class Examiner:
     """Examines the failed nodes and objects of one run. A run without failures imports no more.
@@ -99,16 +111,13 @@ class Examiner:
 
     def explain_failed_drills(self) -> None:
         """Examine the failed drills. Call this only after their undos and their verdicts."""
-        from rke2_acceptance.session.cause_matching import has_split_etcd
-
         self.run.client.clear_cache()
         for attempt in self.failed_drills:
             # The end of the run must be logged whatever happens here.
             with suppress(Exception):
                 findings = split_into_findings(*attempt.errors.values())
                 rows = self._explain_gate(attempt, findings, is_inconclusive=False)
-                if has_split_etcd(findings):
-                    rows = [msgspec.structs.replace(row, fix=()) for row in rows]
+                rows = _withhold_repairs_if_split(rows, findings)
                 if rows:
                     self.drill_explanations[attempt.key] = self._serialize(attempt, rows)
 
@@ -164,7 +173,6 @@ class Examiner:
 
     def _explain_gate_failure(self, attempt: GateAttempt, error: Exception) -> list[Explanation]:
         """Explain the measured causes of a gate's findings, and then the findings that remain."""
-        from rke2_acceptance.session.cause_matching import has_split_etcd
         from rke2_acceptance.session.gate_causes import CauseFinder
 
         run = self.run
@@ -188,10 +196,7 @@ class Examiner:
             # The servers are examined for any failure, but a measured cause has its own card.
             covered = {row.node for row in explanations}
             explanations += [row for row in further if row.node not in covered]
-        if has_split_etcd(findings):
-            # No server may be started or changed until someone has chosen the cluster to keep.
-            return [msgspec.structs.replace(row, fix=()) for row in explanations]
-        return explanations
+        return _withhold_repairs_if_split(explanations, findings)
 
     def _explain_gate(
         self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool

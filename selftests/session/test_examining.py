@@ -20,6 +20,7 @@ from rke2_acceptance.records.applylog.health.results import (
 from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.outcomes import GateAttempt
 from selftests.passed import pass_all_before, pass_also
+from selftests.session import exit_at_log_request
 from selftests.session.suite import log_lines, suite
 
 AGENT = Subject(Kind.WORKLOAD, "kube-system/cilium")
@@ -57,8 +58,8 @@ def test_a_node_under_pressure_gets_a_warning(status, levels):
     assert [warning.level for warning in warnings] == levels
 
 
-@pytest.mark.thorough
-def test_the_agent_is_examined_after_the_verdict_of_its_reboot(tmp_path):
+def reboot_with_failing_agent(tmp_path, *options):
+    """Run W-2, which must fail once, and return its result and the lines of the log."""
     reports = pass_all_before(tmp_path / "reports", Phase.W)
     pass_also(reports, "W-1")
     text = f'level=fatal msg="{FATAL}" password=planted1'
@@ -69,14 +70,26 @@ def test_the_agent_is_examined_after_the_verdict_of_its_reboot(tmp_path):
     ]
     scenario = tmp_path / "scenario.yaml"
     scenario.write_text(json.dumps({"name": "test", "faults": faults}))
-    result = suite(
-        "--lab", f"--scenario={scenario}", f"--reports={reports}", "--gate=W-2", "--authorize=lead"
-    )
-    assert FATAL in result.text, result.screen
+    target = ["--lab", f"--scenario={scenario}", f"--reports={reports}"]
+    result = suite(*target, "--gate=W-2", "--authorize=lead", *options)
     lines = log_lines(reports)
     verdicts = [
         line["verdict"] for line in lines if line["kind"] == "gate" and line["gate"] == "W-2"
     ]
-    assert verdicts == ["FAIL"]
+    assert verdicts == ["FAIL"], result.screen
+    return result, lines
+
+
+@pytest.mark.thorough
+def test_the_agent_is_examined_after_the_verdict_of_its_reboot(tmp_path):
+    result, lines = reboot_with_failing_agent(tmp_path)
+    assert FATAL in result.text, result.screen
     assert [line["kind"] for line in lines if FATAL in str(line)] == ["run-end"]
     assert "planted1" not in f"{result.screen} {lines}"
+
+
+@pytest.mark.thorough
+def test_a_log_request_that_never_returns_costs_no_verdict(tmp_path):
+    result, lines = reboot_with_failing_agent(tmp_path, "-p", exit_at_log_request.__name__)
+    assert result.status == exit_at_log_request.STATUS
+    assert lines[-1]["kind"] != "run-end"

@@ -254,7 +254,7 @@ def _select_attempts(journal: list[Line], now: float) -> tuple[list[Line], float
             is_stopping = True
         elif not is_stopping:
             current.append(line)
-    if previous and not _has_ended(current) and not _repeats_new_error(current, previous):
+    if previous and not _has_ended(current) and not _has_got_further(current, previous):
         time_to_failure = min(previous[-1].at - previous[0].at, 2 * RECENT_SECONDS)
         if now - current[0].at <= time_to_failure + 2 * _EXIT_SECONDS:
             current = previous + current
@@ -264,11 +264,14 @@ def _select_attempts(journal: list[Line], now: float) -> tuple[list[Line], float
     return current, since
 
 
-def _repeats_new_error(current: list[Line], previous: list[Line]) -> bool:
-    """Return whether an attempt is stuck at an error that the whole previous one did not have."""
+def _has_got_further(current: list[Line], previous: list[Line]) -> bool:
+    """Return whether an attempt has passed a new stage of the start, or repeats a new error."""
     if not _STARTING.match(previous[0].key):
         return False
     earlier_shapes = {line.shape for line in previous}
+    progress = load_known_lines().progress[Log.JOURNAL]
+    if any(progress.matches(line.key) and line.shape not in earlier_shapes for line in current):
+        return True
     counts = Counter(
         line.shape
         for line in _select_since_progress(current, 0.0)

@@ -437,3 +437,11 @@ def test_any_output_gives_at_most_three_printable_lines(lines):
     decisive = find_decisive_lines({log: parse_log(log, output) for log in NODE_LOGS}, NOW)
     assert len(decisive) <= 3
     assert all(line.quote.isprintable() for line in decisive)
+
+
+@pytest.mark.parametrize("is_new_stage", [True, False])
+def test_an_earlier_exit_is_dropped_once_a_start_gets_further(is_new_stage):
+    stage = logrus("info", "containerd is now running")
+    previous = [4000, STARTING, WAITING if is_new_stage else stage, 3100, BAD_TOKEN, EXITED]
+    lines = reduce(journal=[*previous, 300, STARTING, stage, 5, WAITING], etcd=[PANIC])
+    assert lines[0].log is (Log.ETCD if is_new_stage else Log.JOURNAL)

@@ -6,6 +6,7 @@ import json
 import re
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
@@ -16,6 +17,7 @@ from rke2_acceptance.operations.health.examination.reduction import (
     EXIT_LINES,
     FAILURE_WORD,
     PLAIN_FAILURE,
+    RECENT_SECONDS,
     Candidate,
     Strength,
     build_line,
@@ -40,6 +42,9 @@ RECENT_LINES: Final = 60
 _ATTEMPT_SECONDS: Final = 120
 """The errors of one attempt to save a snapshot or to apply manifests begin within this time."""
 
+_TIME: Final = re.compile(
+    r'(?:^[IWEF]|(?:^|\b(?:time|ts)"?[=:] ?"?)\d{4}-)(\d\d)-?(\d\d)[ T](\d\d:\d\d:\d\d)'
+)
 _TRACE: Final = re.compile(r"\++ ")
 _CLOSED_QUOTES: Final = re.compile(r"(?>[^'\\]++|\\.|'[^']*+')*+", re.DOTALL)
 _LEVEL_PREFIX: Final = re.compile(
@@ -76,6 +81,7 @@ _UNFINISHED_ERROR: Final = re.compile(r"(:|=<|\.(yaml|tpl|txt):\d+:\d+)$")
 """Matches the end of a line whose error goes on below. Helm 4 begins with the template's place."""
 _BARE_STATUS: Final = re.compile(r'exit status \d+("|$)')
 """Matches an error that has only a command's status. The command's output comes before it."""
+_NO_ANSWER: Final = re.compile(r"time(d )?out|deadline exceeded|dial (tcp|udp|unix)|probe failed")
 _UNSPECIFIC: Final = re.compile(
     r"probe (failed|errored)|(timed out waiting for the condition|deadline exceeded)\W*$"
 )
@@ -118,7 +124,58 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
             is_command_output = line.level is LogLevel.WARNING and not _TRACE.match(line.key)
             if is_command_output:
                 candidates.append(Candidate(line, Strength.ERROR))
-    return _choose_best(candidates)
+    return _choose_best(list(_drop_outdated_causes(candidates, parsed, lines)))
+
+
+def _drop_outdated_causes(
+    candidates: Sequence[Candidate], parsed: Sequence[Line], texts: Sequence[str]
+) -> Iterator[Candidate]:
+    """Yield the candidates, without the cause of any line that an unknown error has replaced.
+
+    A cause is replaced by an error that comes many minutes later, and a mere symptom also by one
+    that recurs after it. A timeout replaces nothing, because it may follow from the earlier line.
+    """
+    unknown_shapes = {
+        candidate.line.shape
+        for candidate in candidates
+        if candidate.cause is None and _is_specific_error(candidate.line)
+    }
+    errors = [line for line in parsed if line.shape in unknown_shapes]
+    if not errors:
+        yield from candidates
+        return
+    until_last_error = texts[: len(texts) - errors[-1].lines_from_end + 1]
+    recent_count = len(drop_old_lines(until_last_error)) + errors[-1].lines_from_end - 1
+    for candidate in candidates:
+        cause = candidate.cause
+        distance = candidate.line.lines_from_end
+        if cause is None or cause.is_logged_once:
+            yield candidate
+            continue
+        later_shapes = [line.shape for line in errors if line.lines_from_end < distance]
+        has_recurring_error = len(later_shapes) > len(set(later_shapes))
+        is_outdated = distance > recent_count or (cause.is_symptom and has_recurring_error)
+        yield Candidate(candidate.line, Strength.HINT) if is_outdated else candidate
+
+
+def _is_specific_error(line: Line) -> bool:
+    """Return whether the line has an error's level, and says more than that a wait has failed."""
+    is_waiting = load_known_lines().waiting.matches(line.key) or _NO_ANSWER.search(line.key)
+    return (line.is_exit or line.level is LogLevel.ERROR) and not is_waiting
+
+
+def drop_old_lines(texts: Sequence[str]) -> Sequence[str]:
+    """Return the log's last minutes. klog has no time zone, so only differences can be trusted."""
+    newest = None
+    for index in reversed(range(len(texts))):
+        if match := _TIME.search(texts[index]):
+            with suppress(ValueError):
+                # Any leap year will do.
+                written = datetime.fromisoformat(match.expand(r"2024-\1-\2T\3Z"))
+                newest = newest or written
+                if (newest - written).total_seconds() > RECENT_SECONDS:
+                    return texts[index + 1 :]
+    return texts
 
 
 @without_traceback

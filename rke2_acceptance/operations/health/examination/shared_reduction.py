@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
@@ -20,6 +18,7 @@ from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.operations.health.examination.pod_reduction import (
     RECENT_LINES,
+    drop_old_lines,
     is_error,
     parse_pod_lines,
     reduce_errors,
@@ -53,9 +52,6 @@ _NAMESPACE: Final = re.compile(
     r'(?<![\w./-])([\w-]+)/\w|(?:namespaces?[\\"=:/ ]{1,5}|system:serviceaccount:)([\w-]+)'
 )
 _NAMESPACE_AND_NAME: Final = re.compile(r'(?=.*namespace(=|":))(?=.*\bname(=|":))')
-_TIME: Final = re.compile(
-    r'(?:^[IWEF]|(?:^|\b(?:time|ts)"?[=:] ?"?)\d{4}-)(\d\d)-?(\d\d)[ T](\d\d:\d\d:\d\d)'
-)
 _SUCCESS: Final = re.compile(
     r"\bsucceeded\b|\bsuccessfully (?!renewed)|\bsuccessful endpoint|^\"?(fully )?(at|de)tached\b"
 )
@@ -140,7 +136,7 @@ def reduce_shared_log(
     texts: Sequence[str], focus: Focus
 ) -> tuple[list[DecisiveLine], list[DecisiveLine]]:
     """Return a running program's current errors about the subject, and those about itself."""
-    recent = _drop_old_lines(texts)
+    recent = drop_old_lines(texts)
     lines = list(parse_pod_lines(recent))
     about_subject = []
     about_program = []
@@ -153,20 +149,6 @@ def reduce_shared_log(
             about_program.append(line)
     errors = list(filter(_reports_failure, _select_after(about_subject, _SUCCESS)))
     return reduce_errors(errors), reduce_errors(_select_lasting_errors(about_program, lines))
-
-
-def _drop_old_lines(texts: Sequence[str]) -> Sequence[str]:
-    """Return the log's last minutes. klog has no time zone, so only differences can be trusted."""
-    newest = None
-    for index in reversed(range(len(texts))):
-        if match := _TIME.search(texts[index]):
-            with suppress(ValueError):
-                # Any leap year will do.
-                written = datetime.fromisoformat(match.expand(r"2024-\1-\2T\3Z"))
-                newest = newest or written
-                if (newest - written).total_seconds() > RECENT_SECONDS:
-                    return texts[index + 1 :]
-    return texts
 
 
 def _reports_failure(line: Line) -> bool:

@@ -200,3 +200,28 @@ def test_the_schedulers_reason_for_the_selected_nodes_is_the_cause(reason, name)
     others = "2 node(s) didn't match Pod's node affinity/selector"
     (line,) = reduce_messages([f"0/3 nodes are available: {reason}, {others}."])
     assert (line.cause and line.cause.name) == name
+
+
+NO_API = "Unable to contact k8s api-server: dial tcp 10.68.0.1:443: connect: connection refused"
+NO_PERMISSION = MESSAGES["permission-missing"]
+NO_DEVICE = "Failed to initialize datapath: setting up device: invalid argument"
+
+
+@pytest.mark.parametrize("has_exited", [True, False])
+@pytest.mark.parametrize(
+    ("known", "later", "minutes", "is_outdated"),
+    [
+        (NO_API, NO_DEVICE, [1, 2], True),
+        (NO_API, NO_DEVICE, [1], False),
+        (NO_PERMISSION, NO_DEVICE, [30], True),
+        (NO_PERMISSION, NO_DEVICE, [1, 2], False),
+        (NO_PERMISSION, "Failed to sync: context deadline exceeded", [30, 31], False),
+        (NO_API, "Failed to sync: dial tcp 192.0.2.1:80: i/o timeout", [1, 2], False),
+    ],
+)
+def test_a_known_error_that_is_over_is_no_cause(known, later, minutes, is_outdated, has_exited):
+    log = [klog(known), *(klog(later, f"E0115 08:{minute:02}:00") for minute in minutes)]
+    lines = reduce_pod_log(log, has_exited=has_exited)
+    if is_outdated:
+        assert lines[0].quote == later
+    assert any(line.cause for line in lines) is not is_outdated

@@ -191,6 +191,16 @@ def test_a_refusal_takes_back_only_its_own_start_of_a_users_drill(starts):
         ("before F6", [("drill", "F6-2", "is refused"), ("drill", "C.6", "is refused")]),
         ("before F6", [("drill", "F6-3", "fails"), ("adopt", ADOPTIONS[0])]),
         ("before F6", [("join_workers_early",), ("follow_advice",)]),
+        ("after F6", [("check", "0.3", "is inconclusive"), ("accept",), ("restore_by_hand",)]),
+        (
+            "before F6",
+            [
+                ("drill", "F6-3", "fails"),
+                ("check", "0.7", "fails"),
+                ("check", "0.6", "is inconclusive"),
+                ("adopt", ADOPTIONS[2]),
+            ],
+        ),
         ("running", [("run", "-m gate_b"), ("run", "-m gate_c"), ("drill", "C.5", "is killed")]),
         (
             "running",

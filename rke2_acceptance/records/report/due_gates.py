@@ -154,9 +154,13 @@ def _split_phase(
         is_chosen = graph.optional_gate_ids.isdisjoint(status.gate.id for status in in_phase)
         was_deferred = all(_get_verdict(status) is Verdict.DEFERRED for status in due)
         has_passed_before = all(status.misses_new_nodes for status in due)
+        # Such a gate would ask for its attestation again, which could end its acceptance.
+        is_unattested = any(
+            status.gate.attested and _get_verdict(status) is Verdict.ACCEPTED for status in in_phase
+        )
         run = DueRun(
             checks,
-            is_entire_phase=is_chosen and not (was_deferred or has_passed_before),
+            is_entire_phase=is_chosen and not (was_deferred or has_passed_before or is_unattested),
             later_drills=[
                 status.gate
                 for status in in_phase

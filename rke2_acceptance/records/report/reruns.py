@@ -46,6 +46,9 @@ def find_unblocked_failure(
         for status in statuses
         if _holds_back_dependents(status) and evaluator.can_block(status.gate)
     )
+    stale_ids = {
+        status.gate.id for status in statuses if evaluator.needs_repeat_after_restore(status.key)
+    }
     has_refusal = any(record.is_refusal for record in failing)
 
     def waits_for_refusal(record: GateRecord) -> bool:
@@ -55,7 +58,7 @@ def find_unblocked_failure(
         return has_refusal and is_restore_test and not needs_escalation(gate, record, log)
 
     for record in sorted(failing, key=waits_for_refusal):
-        selected = list_gates_to_rerun(record, graph)
+        selected = _add_stale_prerequisites(list_gates_to_rerun(record, graph), stale_ids, graph)
         if not any(
             not failing_ids.isdisjoint(graph.get_transitive_prerequisites(gate.id))
             or any(other.id in due_again_ids for other in graph.list_prerequisites(gate))
@@ -63,6 +66,20 @@ def find_unblocked_failure(
         ):
             return record
     return None
+
+
+def _add_stale_prerequisites(
+    selected: Sequence[Gate], stale_ids: set[str], graph: TaskGraph
+) -> list[Gate]:
+    """Return the selected gates, and those that their run would repeat after a restore."""
+    found = {gate.id: gate for gate in selected}
+    pending = list(selected)
+    while pending:
+        for gate in graph.list_prerequisites(pending.pop()):
+            if gate.id in stale_ids and gate.id not in found:
+                found[gate.id] = gate
+                pending.append(gate)
+    return list(found.values())
 
 
 def _holds_back_dependents(status: GateStatus) -> bool:

@@ -98,6 +98,14 @@ class AssertionTracer:
                 return self._first_statement not in (None, find_assertion(frame, line))
         return self.has_asserted
 
+    @property
+    def may_precede_assertions(self) -> bool:
+        """Return whether nothing is asserted yet, except by calling a function that can `raise`."""
+        frame = self._asserting_frame
+        if frame and self._first_statement is None and self._is_user_frame(frame):
+            return not self.is_past_first_assertion
+        return not self.has_asserted
+
     def _record_assertion(self, frame: FrameType, statement: ast.Assert | None = None) -> None:
         """Record that an assertion begins, unless it is not the first."""
         if not self.has_asserted:

@@ -32,6 +32,7 @@ from rke2_acceptance.session.state import RUN
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator
+    from types import CodeType
 
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
@@ -154,12 +155,15 @@ def _include_fixtures(
             used.update(item._fixtureinfo.name2fixturedefs.get(fixture.argname, ()))
     fixtures = [fixture for fixture in observations if fixture in used]
     # A fixture reads the results of those that were set up before it.
+    later_fixtures: list[tuple[str, CodeType | None]] = []
     for fixture in reversed(fixtures):
         # A shared fixture may run commands whose results only other tests need.
         is_shared = fixture.scope != "function" and not attempt.gate.drill
+        usage = observations[fixture].usage
         observation.usage.include(
-            observations[fixture].usage, only_read_commands=is_shared, name=fixture.argname
+            usage, only_read_commands=is_shared, name=fixture.argname, later_fixtures=later_fixtures
         )
+        later_fixtures.insert(0, (fixture.argname, usage.code))
     if inspection.EMPTY_BODY in item.stash and not attempt.gate.is_custom:
         used = set(inspection.list_requested_fixtures(item))
     if any(observations[fixture].tracer.has_asserted for fixture in used.intersection(fixtures)):

@@ -2,20 +2,24 @@
 
 The statements are read once, from top to bottom. The output is no longer followed where a better
 answer may replace it: in a new assignment, after `or` or `else`, or in a loop that tries again.
+What the output decides, such as a flag or a count, is followed like the output itself.
 """
 
 from __future__ import annotations
 
 import ast
+import builtins
 import inspect
-from dataclasses import dataclass
+import math
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.session.checks.assertion_tracing import parse_source_file
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from dis import Positions
-    from types import CodeType, FrameType
+    from types import CodeType, FrameType, UnionType
 
 _COLLECTING_METHODS: Final = frozenset({"add", "append", "extend", "update"})
 _UNARY_ASSERTIONS: Final = frozenset(
@@ -25,10 +29,11 @@ _UNARY_ASSERTIONS: Final = frozenset(
 
 @dataclass
 class OutputFlow:
-    """Whether a value reaches the condition of an `assert`, and whether its function returns it."""
+    """Whether a value is asserted or returned, and which attributes of `self` keep it."""
 
     is_asserted: bool = False
     is_returned: bool = False
+    attributes: set[str] = field(default_factory=set)
 
 
 def follow_call(frame: FrameType, outermost: CodeType | None) -> OutputFlow:
@@ -43,17 +48,30 @@ def follow_call(frame: FrameType, outermost: CodeType | None) -> OutputFlow:
     return flow
 
 
-def follow_value(
-    code: CodeType, *, call: Positions | None = None, parameter: str = ""
+def follow_fixture(
+    flow: OutputFlow, name: str, readers: Iterable[tuple[str, CodeType | None]]
 ) -> OutputFlow:
-    """Follow the result of the call at this position, or else a parameter, through a function."""
+    """Follow a value from the fixture of this name through the later fixtures and the test."""
+    names: set[str] = set()
+    for reader, code in readers:
+        if code and not flow.is_asserted:
+            names.update(flow.attributes, [name] if flow.is_returned else [])
+            flow = follow_value(code, names=names)
+            name = reader
+    return flow
+
+
+def follow_value(
+    code: CodeType, *, call: Positions | None = None, names: Iterable[str] = ()
+) -> OutputFlow:
+    """Follow the result of the call at this position, or else variables, through a function."""
     module = parse_source_file(code.co_filename)
     functions = [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef)]
     helpers = {function.name: function for function in functions}
     for function in functions:
         first = function.decorator_list[0] if function.decorator_list else function
         if first.lineno == code.co_firstlineno:
-            return _Follower({parameter}, call, helpers).follow(function)
+            return _Follower(set(names), call, helpers).follow(function)
     return OutputFlow()
 
 
@@ -65,33 +83,71 @@ class _Follower:
         names: The variables that hold the value, or something made from it.
         call: The position of the call that returns the value, unless it is a parameter.
         helpers: The functions of the same file into which the value is followed, by name.
+        skipped: The statements that do not run after the call has returned nothing.
+        last_decided_line: The last line of the code whose execution depends on the value.
     """
 
     names: set[str]
     call: Positions | None
     helpers: dict[str, ast.FunctionDef]
+    skipped: set[ast.AST] = field(default_factory=set)
+    last_decided_line: float = 0
 
     def follow(self, function: ast.FunctionDef) -> OutputFlow:
         """Return where the value goes in the function."""
         flow = OutputFlow()
-        nodes = [node for node in ast.walk(function) if isinstance(node, ast.stmt | ast.Yield)]
+        kinds = (ast.stmt, ast.Yield, ast.NamedExpr)
+        nodes = [node for node in ast.walk(function) if isinstance(node, kinds)]
         for node in sorted(nodes, key=lambda node: (node.lineno, node.col_offset)):
+            if node in self.skipped:
+                continue
+            is_decided = node.lineno <= self.last_decided_line
             match node:
                 case ast.Assert():
-                    flow.is_asserted |= self._has_value(node.test)
+                    flow.is_asserted |= self._depends_on_value(node.test)
+                case ast.Raise():
+                    flow.is_asserted |= is_decided
                 case ast.For() if self._has_value(node.iter):
                     flow.is_asserted |= _contains(node, ast.Assert)
                     self.names.update(_list_variables(node.target))
+                    self._decide(node)
                 case ast.For() | ast.While() if self._tries_again(node):
                     break
+                case ast.While(test=test) | ast.Match(subject=test) if self._has_value(test):
+                    self._decide(node)
+                case ast.If() | ast.Try():
+                    self._branch(node)
                 case ast.Return() | ast.Yield():
-                    flow.is_returned |= self._has_value(node)
+                    flow.is_returned |= self._depends_on_value(node)
                 case ast.Expr(value=ast.Call() as call):
                     self._collect(call)
                     flow.is_asserted |= self._is_asserted_by(call)
-                case ast.Assign() | ast.AnnAssign() | ast.AugAssign():
+                case ast.Assign() | ast.AnnAssign() | ast.AugAssign() | ast.NamedExpr():
                     self._assign(node)
+        flow.attributes = {name for name in self.names if name.startswith("self.")}
         return flow
+
+    def _branch(self, node: ast.If | ast.Try) -> None:
+        """Record which of the statements cannot run, and which depend on the value."""
+        body = [inner for statement in node.body for inner in ast.walk(statement)]
+        branches = node.orelse if isinstance(node, ast.If) else node.handlers
+        others = [inner for statement in branches for inner in ast.walk(statement)]
+        if any(map(self._is_origin, body)):
+            self.skipped.update(others)
+        if isinstance(node, ast.Try) or not self._has_value(node.test):
+            return
+        self._decide(node)
+        returns = isinstance(node.body[-1], ast.Return)
+        has_fallback = returns or any(isinstance(inner, ast.Assert) for inner in others)
+        if has_fallback and not _holds_without_output(node.test):
+            uses = [inner for inner in body if isinstance(inner, ast.Assert | ast.Return)]
+            self.skipped.update(filter(self._has_value, uses))
+
+    def _decide(self, node: ast.stmt) -> None:
+        """Record that the value controls this statement, and all later ones if it can jump."""
+        jumps = _contains(node, ast.Return | ast.Break | ast.Continue)
+        last_line = math.inf if jumps else node.end_lineno or 0
+        self.last_decided_line = max(self.last_decided_line, last_line)
 
     def _is_origin(self, node: ast.AST) -> bool:
         """Return whether this is the call. Python 3.11 also calls comprehensions."""
@@ -104,24 +160,34 @@ class _Follower:
 
     def _tries_again(self, loop: ast.AST) -> bool:
         """Return whether the loop repeats the call until it has an answer."""
-        return _contains(loop, ast.Break) and any(map(self._is_origin, ast.walk(loop)))
+        conditions = [node for node in ast.walk(loop) if isinstance(node, ast.If)]
+        exits = [node.test for node in conditions if _contains(node, ast.Break)]
+        has_call = any(map(self._is_origin, ast.walk(loop)))
+        return has_call and not all(map(_holds_without_output, exits))
 
     def _has_value(self, node: ast.AST) -> bool:
         """Return whether an expression uses the value, and has no alternative but a literal."""
+        if name := _format_variable(node):
+            return any(_is_within(name, other) or _is_within(other, name) for other in self.names)
+        children = list(ast.iter_child_nodes(node))
+        alternatives = []
         match node:
-            case ast.Name():
-                return node.id in self.names
+            case ast.Call(func=ast.Attribute(value=owner)):
+                children.append(owner)
             case ast.IfExp():
                 alternatives = [node.body, node.orelse]
-            case ast.BoolOp(op=ast.Or()):
+            case ast.BoolOp(op=ast.Or()) if not _holds_without_output(node.values[0]):
                 alternatives = node.values
-            case _:
-                children = ast.iter_child_nodes(node)
-                return self._is_origin(node) or any(map(self._has_value, children))
-        computed = [value for value in alternatives if _contains(value, ast.Name)]
-        return bool(computed) and all(map(self._has_value, computed))
+        if computed := [value for value in alternatives if not _is_literal(value)]:
+            return all(map(self._has_value, computed))
+        return self._is_origin(node) or any(map(self._has_value, children))
 
-    def _assign(self, node: ast.Assign | ast.AnnAssign | ast.AugAssign) -> None:
+    def _depends_on_value(self, node: ast.expr | ast.stmt) -> bool:
+        """Return whether an expression uses the value, or is a literal that the value selects."""
+        is_decided = node.lineno <= self.last_decided_line
+        return self._has_value(node) or (is_decided and _is_literal(node))
+
+    def _assign(self, node: ast.Assign | ast.AnnAssign | ast.AugAssign | ast.NamedExpr) -> None:
         """Record which variables get the value, or lose it."""
         if node.value is None:
             return
@@ -130,17 +196,18 @@ class _Follower:
         if isinstance(targets[0], ast.Tuple) and isinstance(node.value, ast.Tuple):
             pairs = list(zip(targets[0].elts, node.value.elts, strict=False))
         for target, value in pairs:
-            if self._has_value(value):
+            if self._depends_on_value(value):
                 self.names.update(_list_variables(target))
-            elif _contains(value, ast.Name) and not isinstance(node, ast.AugAssign):
-                self.names.difference_update(_list_variables(target))
+            elif not _is_literal(value) and not isinstance(node, ast.AugAssign):
+                # One new item does not replace the others of its collection.
+                self.names.difference_update(map(_format_variable, _list_targets(target)))
 
     def _collect(self, call: ast.Call) -> None:
-        """Record the collection to which the call adds the value, if it does."""
+        """Record the collection to which the call adds the value, or what the value selects."""
         method = call.func
         if not isinstance(method, ast.Attribute) or method.attr not in _COLLECTING_METHODS:
             return
-        if self._has_value(call):
+        if self._has_value(call) or call.lineno <= self.last_decided_line:
             self.names.update(_list_variables(method.value))
 
     def _is_asserted_by(self, call: ast.Call) -> bool:
@@ -152,20 +219,60 @@ class _Follower:
             arguments.update({item.arg: item.value for item in call.keywords if item.arg})
             names = {key for key, value in arguments.items() if self._has_value(value)}
             return _Follower(names, None, {}).follow(helper).is_asserted
+        if name == "fail":
+            return call.lineno <= self.last_decided_line
         # A further argument is only the message.
         operands = call.args[:1] if name in _UNARY_ASSERTIONS else call.args[:2]
         return name.startswith("assert") and any(map(self._has_value, operands))
 
 
-def _contains(node: ast.AST, kind: type[ast.AST]) -> bool:
+def _contains(node: ast.AST, kind: type[ast.AST] | UnionType) -> bool:
     """Return whether the node, or any node within it, is of this kind."""
     return any(isinstance(inner, kind) for inner in ast.walk(node))
 
 
+def _is_literal(node: ast.AST) -> bool:
+    """Return whether an expression uses no names but built-in ones, as `dict()` does."""
+    names = [inner.id for inner in ast.walk(node) if isinstance(inner, ast.Name)]
+    return all(hasattr(builtins, name) for name in names)
+
+
+def _holds_without_output(condition: ast.expr) -> bool:
+    """Return whether a condition has the form of one that an empty output satisfies."""
+    if isinstance(condition, ast.Compare):
+        return isinstance(condition.ops[0], ast.NotIn | ast.Eq | ast.Is)
+    return isinstance(condition, ast.UnaryOp)
+
+
+def _format_variable(node: ast.AST) -> str:
+    """Return the dotted name of a variable, or of its attribute or constant key, or else ""."""
+    match node:
+        case ast.Name():
+            return node.id
+        case ast.Attribute(attr=key) | ast.Subscript(slice=ast.Constant(value=str(key))):
+            owner = _format_variable(node.value)
+            return owner and f"{owner}.{key}"
+    return ""
+
+
+def _is_within(name: str, owner: str) -> bool:
+    """Return whether a dotted name refers to the owner, or to a part of it."""
+    return f"{name}.".startswith(f"{owner}.")
+
+
+def _list_targets(target: ast.expr) -> list[ast.expr]:
+    """Return the single targets of an assignment, which may unpack its value."""
+    if isinstance(target, ast.Tuple | ast.List):
+        return [inner for item in target.elts for inner in _list_targets(item)]
+    return [target.value if isinstance(target, ast.Starred) else target]
+
+
 def _list_variables(target: ast.expr) -> list[str]:
     """Return the variables that an assignment to this target changes."""
-    if isinstance(target, ast.Tuple | ast.List):
-        return [name for item in target.elts for name in _list_variables(item)]
-    if isinstance(target, ast.Subscript | ast.Starred):
-        return _list_variables(target.value)
-    return [target.id] if isinstance(target, ast.Name) else []
+    names = []
+    for item in _list_targets(target):
+        if name := _format_variable(item):
+            names.append(name)
+        elif isinstance(item, ast.Subscript):
+            names += _list_variables(item.value)
+    return names

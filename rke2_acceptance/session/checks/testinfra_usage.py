@@ -22,11 +22,11 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES, InconclusiveError
 from rke2_acceptance.procedures.gates.sources import format_location
 from rke2_acceptance.session.checks.assertion_tracing import AssertionTracer, find_assertion
-from rke2_acceptance.session.checks.output_flow import OutputFlow, follow_call, follow_value
+from rke2_acceptance.session.checks.output_flow import OutputFlow, follow_call, follow_fixture
 
 if TYPE_CHECKING:
     import ast
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
     from types import CodeType, FrameType
 
     from testinfra.backend.base import CommandResult
@@ -148,16 +148,22 @@ class Usage:
         """Return the assertions of objects of which the user's code has read nothing."""
         return [assertion for assertion in self.assertions if not self.get_reads(assertion.value)]
 
-    def include(self, fixture: Usage, *, only_read_commands: bool, name: str = "") -> None:
+    def include(
+        self,
+        fixture: Usage,
+        *,
+        only_read_commands: bool,
+        name: str = "",
+        later_fixtures: Sequence[tuple[str, CodeType | None]] = (),
+    ) -> None:
         """Add what the test's fixture of this name, or its teardown, has done."""
+        readers = [*later_fixtures, ("", self.code)]
         for value, names in fixture._reads.values():
             self.record_read(value, *names)
         self.assertions += fixture.assertions
         for command in fixture.commands:
             if self.get_reads(command.result) or not only_read_commands:
-                flow = command.flow
-                if flow and flow.is_returned and not flow.is_asserted and self.code:
-                    flow = follow_value(self.code, parameter=name)
+                flow = command.flow and follow_fixture(command.flow, name, readers)
                 self.commands.append(replace(command, flow=flow))
 
 
@@ -217,7 +223,7 @@ def _wrap_run(original: Callable[..., CommandResult]) -> Callable[..., CommandRe
         for usage, _ in _recordings[-1:]:
             line = host.backend.quote(command, *args)
             recorded = Command(line, result, _locate(caller), _find_denial(result.stderr_bytes))
-            if recorded.denial and usage.tracer and not usage.tracer.has_asserted:
+            if recorded.denial and usage.tracer and usage.tracer.may_precede_assertions:
                 recorded.flow = follow_call(caller, usage.code)
             _record_command(usage, recorded)
             if method:

@@ -72,6 +72,9 @@ CASES = [
     ("is_up(host)\n result = host.run(READ)\n assert 'zzz' not in result.stdout", *DENIED),
     ("for word in read(host).split():\n  assert word\n assert is_up(host)", *DENIED),
     ("is_up(host)\n if not read(host): pytest.skip('nothing to check')", *DENIED),
+    ("text = read(host)\n if not is_up(host): pytest.fail(text)", "PASS"),
+    ("text = read(host)\n if is_up(host): pytest.fail(text)", "FAIL"),
+    ("if is_up(host) and 'zzz' in read(host): pytest.fail('found')", *DENIED),
     ("host.run('test -f /etc/hosts')", "PASS"),
     ("for line in host.run('grep zzz /etc/hosts').stdout.split():\n  assert not line", "PASS"),
     ("if host.run('false').succeeded:\n  assert False", "PASS"),
@@ -151,6 +154,9 @@ def text(host): return host.run(READ).stdout
 def results(host): return [host.run(READ), host.run("echo a")]
 
 @pytest.fixture
+def words(text): return text.split()
+
+@pytest.fixture
 def later():
     functions = []
     yield functions.append
@@ -185,6 +191,8 @@ def test_unknown_first(text): assert "zzz" not in text
 def test_unknown_cached(text): assert "zzz" not in text
 def test_context(host, text): assert host.file("/etc/hosts").exists, text
 def test_unknown_beside(host, text): assert host.file("/etc/hosts").exists and not text
+def test_unknown_derived(host, words): assert host.file("/etc/hosts").exists and not words
+def test_derived_context(host, words): assert host.file("/etc/hosts").exists, words
 def test_unknown_late_answer(text, verified_later): assert text or READ
 def test_mistyped(host): assert "zzz" not in host.run("cat /etc/host").stdout
 def test_key(host): assert not host.run("echo blue horse >&2; cat /etc/tls.key").stdout
@@ -194,6 +202,11 @@ def test_unknown_empty(never_verified): pass
 class TestSetup:
     def setup_method(self): assert READ
     def test_setup(self): pass
+
+class TestAttribute:
+    @pytest.fixture(autouse=True)
+    def load(self, host): self.text = host.run(READ).stdout
+    def test_unknown_attribute(self, host): assert host.run("echo a").stdout and not self.text
 """
 
 

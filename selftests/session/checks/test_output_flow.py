@@ -28,6 +28,24 @@ ASSERTED = [
     "read = lambda: denied()\n text = read()\n assert not text",
     "TestCase().assertNotIn('z', denied())",
     "verify(denied())",
+    "bad = []\n for path in 'a':\n  if 'z' in denied(): bad.append(path)\n assert not bad",
+    "bad = []\n for n in 'a':\n  if not denied(): continue\n  bad.append(n)\n assert not bad",
+    "count = 0\n for line in denied(): count += 1\n assert count == 0",
+    "found = False\n if 'z' in denied(): found = True\n assert not found",
+    "state = 'bad' if denied() else 'good'\n assert state == 'good'",
+    "if 'z' in denied(): raise AssertionError",
+    "while 'z' in denied(): TestCase().fail()",
+    "for _ in 'a':\n  if 'z' not in denied(): break\n else: TestCase().fail()",
+    "if 'z' in denied(): assert False\n else: assert other()",
+    "if (text := denied()) is not None: assert not text",
+    "settings = denied() or dict()\n assert not settings",
+    "assert 'z' not in denied() or other()",
+    "if other(): text = denied()\n else: text = other()\n assert not text",
+    "try: text = denied()\n except OSError: text = other()\n assert not text",
+    "for _ in 'ab':\n  text = denied()\n  if 'z' not in text: break\n assert not text",
+    "texts = {}\n texts['a'] = denied()\n texts['b'] = other()\n assert not texts['a']",
+    "texts = {}\n texts['a'] = denied()\n assert not any(texts.values())",
+    "check.text = denied()\n assert not check.text",
 ]
 NOT_ASSERTED = [
     "text = denied()\n assert other(), text",
@@ -39,6 +57,9 @@ NOT_ASSERTED = [
     "for read in denied, other:\n  text = read()\n  if text: break\n assert text",
     "TestCase().assertTrue(other(), denied())",
     "verify(other(), message=denied())",
+    "text = denied()\n if not other(): TestCase().fail(text)",
+    "text = denied()\n if text: assert 'a' in text\n else: assert other()",
+    "texts = {}\n texts['a'] = denied()\n texts['b'] = other()\n assert texts['b'], texts",
 ]
 
 

@@ -8,6 +8,7 @@ import argparse
 import json
 import math
 import os
+import signal
 import subprocess
 import time
 from contextlib import suppress
@@ -65,13 +66,13 @@ def find_last_pass(stage: str) -> Stamp | None:
     return next((stamp for stamp in read_stamps(stage) if stamp.result == "passed"), None)
 
 
-def has_passed(stage: str, checkout: str, run_started: str) -> bool:
-    """Return whether the latest attempt with this checkout has passed."""
+def find_valid_pass(stage: str, checkout: str, run_started: str) -> Stamp | None:
+    """Return the stamp of the latest attempt with this checkout, if it has passed."""
     for stamp in read_stamps(stage):
         if stamp.commit == checkout:
             is_same_code = not checkout.endswith(MODIFIED) or stamp.started >= run_started
-            return stamp.result == "passed" and is_same_code
-    return False
+            return stamp if stamp.result == "passed" and is_same_code else None
+    return None
 
 
 def format_now() -> str:
@@ -127,17 +128,20 @@ def main() -> int:
     deadline = time.monotonic() + options.minutes * 60
     # The stage that has waited longest goes first, so that a failure cannot use up every budget.
     order = sorted(options.stages, key=lambda name: [stamp.started for stamp in read_stamps(name)])
+    # Treat SIGTERM like Ctrl-C, or the stage would go on unnoticed beside the next run.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt):
         for stage in order:
             last_pass = find_last_pass(stage)
             fits = time.monotonic() + (last_pass.seconds if last_pass else 0) < deadline
-            if fits and not has_passed(stage, describe_checkout(), started):
+            if fits and not find_valid_pass(stage, describe_checkout(), started):
                 run_stage(stage)
 
     checkout = describe_checkout()
-    remaining = [stage for stage in options.stages if not has_passed(stage, checkout, started)]
-    for stage in options.stages:
-        print(f"{'REMAINS' if stage in remaining else 'done':8}{stage:30} {describe_stage(stage)}")
+    passes = {stage: find_valid_pass(stage, checkout, started) for stage in options.stages}
+    remaining = [stage for stage, stamp in passes.items() if stamp is None]
+    for stage, stamp in passes.items():
+        print(f"{'done' if stamp else 'REMAINS':8}{stage:30} {stamp or describe_stage(stage)}")
     print(f"Stages that remain at {checkout}: {len(remaining)} of {len(options.stages)}.")
     return 1 if remaining else 0
 

@@ -81,6 +81,24 @@ def test_a_killed_run_resumes_without_repeating_a_pass(checkout):
     assert checkout.check_all() == (0, ["third", "second"])
 
 
+def test_a_terminated_run_waits_for_its_stage(checkout):
+    # The runner leads the process group, so its id is that of the group.
+    script = "import os, signal, time; time.sleep(0.2); os.kill(os.getpgrp(), signal.SIGTERM)"
+    checkout.set_script("first", f"{sys.executable} -c '{script}'; sleep 0.5; touch build/stopped")
+    assert checkout.check_all() == (1, ["first"])
+    assert (checkout.path / "build" / "stopped").exists()
+
+
+def test_a_finished_stage_is_listed_with_the_pass_that_counts(checkout):
+    checkout.check_all()
+    (checkout.path / "new.py").touch()
+    checkout.set_script("first", "exit 1")
+    checkout.check_all()
+    (checkout.path / "new.py").unlink()
+    assert checkout.check_all() == (0, [])
+    assert re.findall(r"done +(\w+) +passed at \w+ in", checkout.output) == STAGES
+
+
 def test_the_run_goes_on_after_a_failure_and_keeps_its_evidence(checkout):
     checkout.environment["MAKEFLAGS"] = "--ignore-errors"
     checkout.set_script("first", "exit 1")

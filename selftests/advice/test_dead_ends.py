@@ -11,7 +11,9 @@ from rke2_acceptance.drills.locks import StopRequestedError
 from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.record import REFUSED_FACT, LineKind
+from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.report.cards import build_problem_cards
+from rke2_acceptance.records.report.remaining import list_remaining_steps
 from rke2_acceptance.session.order.refused_drills import keeps_earlier_verdict
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from selftests.advice.simulation import disconnect_hosts
@@ -119,6 +121,26 @@ def test_a_blocked_gate_advises_no_adoption_that_would_be_blocked(outcome, selec
     assert "--adopt" not in summary
     assert "so it cannot be adopted" in summary
     machine.assert_advice_leads_to_the_end()
+
+
+def list_printed_commands(machine):
+    """Return the commands in the numbered list of `status`."""
+    steps = list_remaining_steps(machine.get_advice(), list_gate_statuses(machine.log), machine.log)
+    return [step.step for step in steps]
+
+
+@pytest.mark.parametrize("start", ["after F6", "done"])
+def test_no_drill_is_listed_only_because_the_cluster_was_unreachable(start):
+    machine = replay(start, [])
+    machine.world.is_frozen = True
+    machine.check("0.7")
+    assert not any("--authorize" in command for command in list_printed_commands(machine))
+
+
+def test_the_drills_of_the_restore_test_are_listed_once():
+    machine = replay("before F6", [("drill", "F6-3", "is refused")])
+    commands = list_printed_commands(machine)
+    assert commands[:2] == ["pytest -m destructive --authorize=NAME", "pytest --gate=E.0"]
 
 
 def test_an_acceptance_lasts_while_the_same_failure_is_found():

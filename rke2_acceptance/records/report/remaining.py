@@ -131,7 +131,10 @@ def list_remaining_steps(
     """Return the next step and all that follow it.
 
     Nothing follows an adoption, an undo or a failed drill, because their outcome decides what does.
+    Nothing follows while the cluster is unidentified, because its verdicts may count again.
     """
+    if log.current.unidentified_line:
+        return [first]
     graph = log.build_graph()
     if not first.gate_ids or any(
         needs_escalation(graph.get_gate(record.gate), record, log)
@@ -141,7 +144,8 @@ def list_remaining_steps(
     steps = [first]
     for run in list_due_runs(statuses, log):
         rest = [status for status in run.statuses if status.gate.id not in first.gate_ids]
-        if rest:
+        # The command that repeats one failed gate may select its whole phase.
+        if rest and advise_on_run(run, log).step != first.step:
             steps.append(advise_on_run(replace(run, statuses=rest), log))
     return steps
 

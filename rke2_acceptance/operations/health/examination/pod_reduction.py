@@ -6,7 +6,7 @@ import json
 import re
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
@@ -31,6 +31,7 @@ from rke2_acceptance.operations.health.examination.reduction import (
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rke2_acceptance.cluster.queries.kube.pod_model import StateDetails
     from rke2_acceptance.components.nodes.journal import LogEntry
     from rke2_acceptance.operations.health.examination.reduction import DecisiveLine, Line
 
@@ -41,6 +42,9 @@ RECENT_LINES: Final = 60
 """An error that is followed by more lines than this, and is not repeated, is probably over."""
 _ATTEMPT_SECONDS: Final = 120
 """The errors of one attempt to save a snapshot or to apply manifests begin within this time."""
+_EXIT_PERIOD: Final = timedelta(hours=1)
+"""The cause of an exit is logged within this time, which outlasts startup probes and timeouts."""
+_LEAP_YEAR: Final = timedelta(days=366)
 
 _TIME: Final = re.compile(
     r'(?:^[IWEF]|(?:^|\b(?:time|ts)"?[=:] ?"?)\d{4}-)(\d\d)-?(\d\d)[ T](\d\d:\d\d:\d\d)'
@@ -82,6 +86,10 @@ _UNFINISHED_ERROR: Final = re.compile(r"(:|=<|\.(yaml|tpl|txt):\d+:\d+)$")
 _BARE_STATUS: Final = re.compile(r'exit status \d+("|$)')
 """Matches an error that has only a command's status. The command's output comes before it."""
 _NO_ANSWER: Final = re.compile(r"time(d )?out|deadline exceeded|dial (tcp|udp|unix)|probe failed")
+_API_PORT: Final = re.compile(r":6?443\b")
+_API_REACHED: Final = re.compile(
+    r"connected to apiserver|successfully acquired lease|became leader|^leading |caches are synced"
+)
 _UNSPECIFIC: Final = re.compile(
     r"probe (failed|errored)|(timed out waiting for the condition|deadline exceeded)\W*$"
 )
@@ -95,7 +103,7 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
         lines: Complete lines without the runtime's prefix, oldest first.
         has_exited: Whether the container has exited after writing them.
     """
-    parsed = list(parse_pod_lines(lines[-_MAX_LINES:]))
+    parsed = _drop_solved_connection_errors(list(parse_pod_lines(lines[-_MAX_LINES:])))
     causes = select_causes(parsed)
     is_traced = any(map(_TRACE.match, lines))
     exits = [index for index, line in enumerate(parsed) if line.is_exit]
@@ -125,6 +133,20 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
             if is_command_output:
                 candidates.append(Candidate(line, Strength.ERROR))
     return _choose_best(list(_drop_outdated_causes(candidates, parsed, lines)))
+
+
+def _drop_solved_connection_errors(lines: list[Line]) -> list[Line]:
+    """Omit the failed connections to the API that the program has since reached."""
+    successes = (line for line in reversed(lines) if line.level is LogLevel.INFO)
+    success = next((line for line in successes if _API_REACHED.search(line.key)), None)
+    return [
+        line
+        for line in lines
+        if success is None
+        or line.lines_from_end < success.lines_from_end
+        or line.is_exit
+        or not (_NO_ANSWER.search(line.key) and _API_PORT.search(line.key))
+    ]
 
 
 def _drop_outdated_causes(
@@ -164,16 +186,34 @@ def _is_specific_error(line: Line) -> bool:
     return (line.is_exit or line.level is LogLevel.ERROR) and not is_waiting
 
 
-def drop_old_lines(texts: Sequence[str]) -> Sequence[str]:
+def drop_lines_long_before_exit(texts: Sequence[str], end: StateDetails | None) -> Sequence[str]:
+    """Return the log of a container's run without the lines that are too old to explain its end."""
+    if not (end and end.started_at and end.finished_at):
+        return texts
+    if end.finished_at - end.started_at <= _EXIT_PERIOD:
+        return texts
+    exits = [texts[-line.lines_from_end] for line in parse_pod_lines(texts) if line.is_exit]
+    # A panic has no timestamp, so the container's status has to date it.
+    is_undated = bool(exits) and not any(map(_TIME.search, exits))
+    newest = end.finished_at.replace(year=2024) if is_undated else None
+    return drop_old_lines(texts, _EXIT_PERIOD.total_seconds(), newest)
+
+
+def drop_old_lines(
+    texts: Sequence[str], seconds: float = RECENT_SECONDS, newest: datetime | None = None
+) -> Sequence[str]:
     """Return the log's last minutes. klog has no time zone, so only differences can be trusted."""
-    newest = None
     for index in reversed(range(len(texts))):
         if match := _TIME.search(texts[index]):
             with suppress(ValueError):
                 # Any leap year will do.
                 written = datetime.fromisoformat(match.expand(r"2024-\1-\2T\3Z"))
                 newest = newest or written
-                if (newest - written).total_seconds() > RECENT_SECONDS:
+                age = newest - written
+                if age < -_LEAP_YEAR / 2:
+                    # The line was written before the turn of the year.
+                    age += _LEAP_YEAR
+                if age.total_seconds() > seconds:
                     return texts[index + 1 :]
     return texts
 

@@ -31,7 +31,10 @@ from rke2_acceptance.operations.health.examination.node_steps import (
     is_network_pod,
 )
 from rke2_acceptance.operations.health.examination.pod_preconditions import measure_preconditions
-from rke2_acceptance.operations.health.examination.pod_reduction import reduce_pod_log
+from rke2_acceptance.operations.health.examination.pod_reduction import (
+    drop_lines_long_before_exit,
+    reduce_pod_log,
+)
 from rke2_acceptance.operations.health.examination.reduction import Strength, find_decisive_lines
 from rke2_acceptance.operations.health.examination.shared_reduction import Focus
 from rke2_acceptance.operations.health.examination.steps import (
@@ -219,7 +222,7 @@ def _examine_container(
         complete = lines[1:] if len(end.message.encode()) >= _MIN_CUT_MESSAGE_BYTES else lines
         step.add_quotes(
             f"termination message of {step.label}",
-            reduce_pod_log(complete, has_exited=True),
+            reduce_pod_log(drop_lines_long_before_exit(complete, end), has_exited=True),
             pod.kubectl("describe", "pod"),
         )
 
@@ -241,7 +244,7 @@ def _quote_log(
         return
     # A container that a probe has killed did not exit because of its last line.
     has_exited = end is not None and end.exit_code not in _STOPPED_EXIT_CODES
-    texts = log.text.splitlines()
+    texts = drop_lines_long_before_exit(log.text.splitlines(), end)
     if pod.owner == "Node" and container.name in {Log.ETCD, Log.API_SERVER}:
         entries = [LogEntry(0.0, text) for text in texts]
         lines = find_decisive_lines({Log(container.name): entries}, 0.0, has_started=True)

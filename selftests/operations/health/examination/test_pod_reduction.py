@@ -1,13 +1,17 @@
 """The reduction of pods' logs, of messages and of a running unit's journal."""
 
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 import yaml
 
 from rke2_acceptance.cluster.queries.known_causes import Log, Topic, list_causes
+from rke2_acceptance.cluster.queries.kube.pod_model import StateDetails
 from rke2_acceptance.components.nodes.journal import LogEntry
 from rke2_acceptance.operations.health.examination.pod_reduction import (
+    drop_lines_long_before_exit,
+    drop_old_lines,
     reduce_messages,
     reduce_pod_log,
     reduce_topic,
@@ -225,3 +229,38 @@ def test_a_known_error_that_is_over_is_no_cause(known, later, minutes, is_outdat
     if is_outdated:
         assert lines[0].quote == later
     assert any(line.cause for line in lines) is not is_outdated
+
+
+NIL_POINTER = "panic: runtime error: invalid memory address or nil pointer dereference"
+
+
+@pytest.mark.parametrize(
+    ("written", "last_line", "run_hours", "is_kept"),
+    [
+        ("E0115 01:00:00", NIL_POINTER, 20, False),
+        ("E0115 01:00:00", klog("Signal received", "I0115 08:00:00"), 20, False),
+        ("E0115 07:30:00", NIL_POINTER, 20, True),
+        # In these two logs, the container has another time zone than its status.
+        ("E0115 01:00:00", NIL_POINTER, 0.1, True),
+        ("E0115 01:00:00", klog(NO_DEVICE, "F0115 01:00:01"), 20, True),
+    ],
+)
+def test_an_error_long_before_an_exit_is_dropped(written, last_line, run_hours, is_kept):
+    finished_at = datetime(2027, 1, 15, 8, tzinfo=UTC)
+    started_at = finished_at - timedelta(hours=run_hours)
+    end = StateDetails(started_at=started_at, finished_at=finished_at)
+    log = [klog(NO_PERMISSION, written), last_line]
+    assert drop_lines_long_before_exit(log, end) == (log if is_kept else [last_line])
+
+
+def test_a_line_from_the_previous_year_is_old():
+    log = [klog(NO_PERMISSION, "E1231 08:00:00"), klog(NO_DEVICE, "E0101 08:00:00")]
+    assert drop_old_lines(log) == log[1:]
+
+
+@pytest.mark.parametrize("has_connected", [True, False])
+def test_a_failed_connection_to_the_api_is_over_once_one_succeeds(has_connected):
+    progress = logrus("info", "Connected to apiserver") if has_connected else ROUTINE
+    log = [logrus("error", NO_API), progress, logrus("fatal", NO_DEVICE)]
+    quotes = [line.quote for line in reduce_pod_log(log, has_exited=True)]
+    assert quotes == ([NO_DEVICE] if has_connected else [NO_DEVICE, NO_API])

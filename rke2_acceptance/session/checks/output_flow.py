@@ -195,6 +195,8 @@ class _Follower:
         pairs = [(target, node.value) for target in targets]
         if isinstance(targets[0], ast.Tuple) and isinstance(node.value, ast.Tuple):
             pairs = list(zip(targets[0].elts, node.value.elts, strict=False))
+        elif isinstance(node.value, ast.Dict) and (items := _split_dict(targets, node.value)):
+            pairs = items
         for target, value in pairs:
             if self._depends_on_value(value):
                 self.names.update(_list_variables(target))
@@ -258,6 +260,16 @@ def _format_variable(node: ast.AST) -> str:
 def _is_within(name: str, owner: str) -> bool:
     """Return whether a dotted name refers to the owner, or to a part of it."""
     return f"{name}.".startswith(f"{owner}.")
+
+
+def _split_dict(targets: list[ast.expr], display: ast.Dict) -> list[tuple[ast.expr, ast.expr]]:
+    """Return the assignment of each item, or none unless all the dictionary's keys are constant."""
+    pairs: list[tuple[ast.expr, ast.expr]] = []
+    for key, value in zip(display.keys, display.values, strict=True):
+        if not isinstance(key, ast.Constant):
+            return []
+        pairs += ((ast.Subscript(target, key, ast.Store()), value) for target in targets)
+    return pairs
 
 
 def _list_targets(target: ast.expr) -> list[ast.expr]:

@@ -45,6 +45,10 @@ ASSERTED = [
     "for _ in 'ab':\n  text = denied()\n  if 'z' not in text: break\n assert not text",
     "texts = {}\n texts['a'] = denied()\n texts['b'] = other()\n assert not texts['a']",
     "texts = {}\n texts['a'] = denied()\n assert not any(texts.values())",
+    "texts = {'a': denied(), 'b': other()}\n assert not texts['a']",
+    "texts = {'a': denied(), 'b': other()}\n assert not all(texts.values())",
+    "texts = {**dict(denied()), 'b': other()}\n assert 'a' not in texts",
+    "texts = {denied(): other()}\n assert '' in texts",
     "check.text = denied()\n assert not check.text",
 ]
 NOT_ASSERTED = [
@@ -57,6 +61,7 @@ NOT_ASSERTED = [
     "for read in denied, other:\n  text = read()\n  if text: break\n assert text",
     "TestCase().assertTrue(other(), denied())",
     "verify(other(), message=denied())",
+    "texts = {'a': denied(), 'b': other()}\n assert texts['b'], texts",
     "text = denied()\n if not other(): TestCase().fail(text)",
     "text = denied()\n if text: assert 'a' in text\n else: assert other()",
     "texts = {}\n texts['a'] = denied()\n texts['b'] = other()\n assert texts['b'], texts",

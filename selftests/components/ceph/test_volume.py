@@ -131,6 +131,17 @@ def test_a_pod_that_does_not_run(warnings, verdict):
     assert remaining_kinds(api) == set()
 
 
+@pytest.mark.parametrize(
+    ("reason", "container"),
+    [("FailedAttachVolume", "csi-attacher"), ("FailedMount", "csi-rbdplugin")],
+)
+def test_the_advised_log_is_that_of_the_step_that_failed(reason, container):
+    api = CephApi(becomes=unready)
+    api.events = [(reason, "timed out")]
+    _, _, text = run_lifecycle(api)
+    assert f"-c {container} " in text
+
+
 def test_an_image_that_was_never_listed_proves_nothing():
     api = CephApi()
     _, verdict, text = run_lifecycle(api, {"d": api.images.clear})

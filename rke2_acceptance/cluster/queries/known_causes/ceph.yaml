@@ -73,7 +73,7 @@ ceph-unreachable:
 ceph-kernel-module:
   match: ['failed to load rbd kernel module|module rbd not found|could not insert .rbd\b']
   meaning: the driver cannot load the kernel's rbd module on the node
-  repair: Run `modprobe rbd` on the node, and list the module in /etc/modules-load.d. If it is missing, install the modules of the running kernel.
+  repair: Run `modprobe rbd` on the node itself. If that works, list the module in /etc/modules-load.d. If the module is missing, or the kernel rejects its signature, install your distribution's modules for the running kernel.
   effects: [harmless]
   source: ceph/ceph-csi:internal/rbd/rbd_util.go
 ceph-image-features:

@@ -65,11 +65,15 @@ if TYPE_CHECKING:
 _NODE_PLUGIN_HINT: Final = Diagnose(
     "kubectl -n kube-system logs -l component=nodeplugin -c csi-rbdplugin --tail=200"
 )
+_ATTACHER_HINT: Final = Diagnose(
+    "kubectl -n kube-system logs -l component=provisioner -c csi-attacher --tail=200"
+)
 _MOUNT_PATH: Final = "/mnt/data"
 _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
 # The driver opens an encrypted image with LUKS, and the pod then mounts that mapping.
 _RBD_DEVICE: Final = re.compile(r"/dev/(?:(?:rbd|nbd)\d+|mapper/luks-rbd-\S+)")
-_MOUNT_FAILURE_EVENTS: Final = ("FailedMount:", "FailedAttachVolume:", "FailedMapVolume:")
+_ATTACH_FAILURE_EVENT: Final = "FailedAttachVolume:"
+_MOUNT_FAILURE_EVENTS: Final = ("FailedMount:", _ATTACH_FAILURE_EVENT, "FailedMapVolume:")
 # These failures can only occur after the kubelet has mounted all volumes of a pod.
 _POST_MOUNT_EVENTS: Final = ("Failed:", "BackOff:", "InspectFailed:", "FailedCreatePodSandBox:")
 
@@ -149,12 +153,14 @@ def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Finding
     ]
     if not failures or any(warning.startswith(_POST_MOUNT_EVENTS) for warning in warnings):
         return ()
+    # The node plugin is not called before the volume is attached.
+    is_detached = all(_ATTACH_FAILURE_EVENT in failure for failure in failures)
     return (
         Finding(
             "the pod is not running because its volume is not mounted",
             cause=format_object_cause("Pod", f"{pod.namespace}/{pod.pod}"),
             details=failures[:1],
-            hint=_NODE_PLUGIN_HINT,
+            hint=_ATTACHER_HINT if is_detached else _NODE_PLUGIN_HINT,
             subjects=[Subject(Kind.POD, f"{pod.namespace}/{pod.pod}", is_temporary=True)],
         ),
     )

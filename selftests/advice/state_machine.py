@@ -199,7 +199,7 @@ class StateMachine:
 def format_views(log, now):
     """Return the texts of `status` and of `log dod`."""
     status = console.format_status_lines(log, now)
-    done = console.format_done_lines(compute_done_progress(log))
+    done = console.format_done_lines(log)
     return "\n".join(status), "\n".join(done)
 
 

@@ -183,7 +183,7 @@ def test_a_row_of_the_definition_of_done_is_not_met_by_what_remains_of_its_gates
     for claim in ("no customer workload", "a drained and a rebooted", "no CIDRs overlap", "Ceph"):
         assert get_row(builder.log, claim).state is CriterionState.LEFT_OUT
     assert get_row(builder.log, "quorum").state is CriterionState.MET
-    assert "left out    it is the way in:" in format_done_lines(compute_done_progress(builder.log))
+    assert "left out    it is the way in:" in format_done_lines(builder.log)
 
 
 def test_list_says_what_is_left_out(capsys):

@@ -32,7 +32,7 @@ from rke2_acceptance.records.applylog.inventory_note import find_noted_inventory
 from rke2_acceptance.records.applylog.ledger import RESERVE_BYTES
 from rke2_acceptance.records.applylog.liveness import list_live_runs
 from rke2_acceptance.records.applylog.redaction.refused_values import hide_refused_values
-from rke2_acceptance.records.applylog.state import done_progress, history
+from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
 from rke2_acceptance.records.applylog.state.log_state import LogExcerpt, LogReader, LogState
 from rke2_acceptance.records.report import overview
@@ -167,8 +167,7 @@ def _run_dod(folder: Path, _: argparse.Namespace) -> CommandOutput:
     """Run the `dod` subcommand, which prints progress toward the definition of done."""
 
     def build_lines() -> Iterable[str]:
-        progress = done_progress.compute_done_progress(log)
-        return [_describe_cluster(folder, log), *format_done_lines(progress)]
+        return [_describe_cluster(folder, log), *format_done_lines(log)]
 
     log, verification = LogReader(folder, "").verify()
     return _run_if_verified(verification, build_lines)

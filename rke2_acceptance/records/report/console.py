@@ -46,7 +46,11 @@ from rke2_acceptance.records.report.advice import (
     make_command_formatter,
 )
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
-from rke2_acceptance.records.report.drill_advice import describe_leftover, list_due_undos
+from rke2_acceptance.records.report.drill_advice import (
+    describe_leftover,
+    describe_unfinished_attempts,
+    list_due_undos,
+)
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.left_out import (
     format_left_out_lines,
@@ -69,7 +73,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.rolls.state import Roll
     from rke2_acceptance.records.applylog.anchors import Verification
     from rke2_acceptance.records.applylog.record import GateRecord, LogLine
-    from rke2_acceptance.records.applylog.state.done_progress import DoneProgress, GateEvidence
+    from rke2_acceptance.records.applylog.state.done_progress import GateEvidence
     from rke2_acceptance.records.applylog.state.history import LoggedRun
     from rke2_acceptance.records.applylog.state.log_state import LogState
     from rke2_acceptance.records.applylog.state.rolls import LoggedRoll
@@ -287,13 +291,18 @@ def _format_gate_table(
         yield f"[{number}] {note}"
 
 
-def format_done_lines(progress: DoneProgress) -> Iterator[str]:
+def format_done_lines(log: LogState) -> Iterator[str]:
     """Yield each row of the Definition of Done with its evidence, and whether all are met.
 
     What fails now comes first, because many gates have no row. An unmet row is marked in capitals.
     """
-    for proof in progress.failing[:_MAX_LEADING_FAILURES]:
-        yield from layout.wrap_text("OPEN NOW    ", str(proof))
+    progress = compute_done_progress(log)
+    problems = [*map(str, progress.failing), *describe_unfinished_attempts(log)]
+    if checks := run_summary.list_failing_checks(log):
+        names = format_first_names(list(dict.fromkeys(check.gate for check in checks)), 5)
+        problems.append(f"These checks did not pass: {names}.")
+    for problem in problems[:_MAX_LEADING_FAILURES]:
+        yield from layout.wrap_text("OPEN NOW    ", problem)
     left_out: dict[str, list[str]] = {}
     for item in progress.items:
         if item.left_out_reason:
@@ -315,7 +324,8 @@ def format_done_lines(progress: DoneProgress) -> Iterator[str]:
     yield ""
     yield run_summary.format_done_summary(progress)
     if progress.complete:
-        yield "complete: every gate has a dated PASS, or an ATTESTED or DEFERRED where that is due"
+        label = "see OPEN NOW above" if problems else "complete"
+        yield f"{label}: every gate has a dated PASS, or an ATTESTED or DEFERRED where that is due"
         for item in progress.items:
             if item.state is CriterionState.DEFERRED:
                 yield f"deferred, so not proved yet: {item.criterion.claim}"

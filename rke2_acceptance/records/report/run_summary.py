@@ -399,14 +399,20 @@ def _format_due_drills(drills: Sequence[gates.Gate], log: LogState) -> str:
     return f"{format_count(len(drills), 'drill')} {verb} still due{deadline}."
 
 
+def list_failing_checks(log: LogState) -> list[GateRecord]:
+    """Return the open results of the checks that apply to the cluster that runs now."""
+    graph = log.build_graph()
+    checks, _ = split_checks_by_cluster(log)
+    return [
+        check
+        for check in checks
+        if check.verdict in FAILING_VERDICTS and not explain_left_out_check(check, graph)
+    ]
+
+
 def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Card]:
     """Return a dated card for everything that is open on the cluster that runs now."""
-    graph, (checks, _) = log.build_graph(), split_checks_by_cluster(log)
-    checks = [check for check in checks if not explain_left_out_check(check, graph)]
-    failing = [
-        *advice.list_open_problems(statuses, log),
-        *(check for check in checks if check.verdict in FAILING_VERDICTS),
-    ]
+    failing = [*advice.list_open_problems(statuses, log), *list_failing_checks(log)]
     open_cards = _build_failure_cards(failing, log) + roll_cards.build_roll_status_cards(log)
     for card in open_cards:
         # The card of an undo states its own times.

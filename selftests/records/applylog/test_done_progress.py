@@ -45,7 +45,7 @@ def get_unsatisfied(story):
 
 
 def format_done(story):
-    return "\n".join(format_done_lines(done_progress.compute_done_progress(story.log)))
+    return "\n".join(format_done_lines(story.log))
 
 
 def test_nothing_is_met_by_an_empty_log_another_cluster_or_an_unidentified_one():

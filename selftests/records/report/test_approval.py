@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from rke2_acceptance.cluster.queries.milestones import LOCKING
 from rke2_acceptance.procedures.gates import Phase
 from rke2_acceptance.records.applylog.describe import omit_unstated_details
 from rke2_acceptance.records.applylog.ledger import Ledger
@@ -53,7 +54,7 @@ def test_every_view_names_a_failing_gate_first_and_keeps_the_date(done):
     progress = compute_done_progress(log)
     views = [
         "\n".join(format_status_lines(log, AT)),
-        "\n".join(format_done_lines(progress)),
+        "\n".join(format_done_lines(log)),
         run_summary.format_done_summary(progress),
         render_first_screen(log),
     ]
@@ -68,6 +69,17 @@ def test_something_remains_while_a_health_check_fails(done):
     done.add(LineKind.CHECK, identity=IDENTITY, **build_record("H1", "FAIL").to_fields())
     *_, last_line = format_status_lines(done.log, AT)
     assert last_line == "still open: H1; no other gate is due"
+    checklist = "\n".join(format_done_lines(done.log))
+    assert checklist.startswith("OPEN NOW    These checks did not pass: H1.")
+    assert "complete" not in checklist
+
+
+def test_every_view_names_a_killed_drill_although_its_earlier_pass_stands(done):
+    log = done.add(LineKind.STEP, gate="W-1", step=LOCKING, state="done").log
+    checklist = "\n".join(format_done_lines(log))
+    for view in ("\n".join(format_status_lines(log, AT)), checklist, render_first_screen(log)):
+        assert "latest attempt at W-1" in view
+        assert not re.search("Nothing\\.|complete", view)
 
 
 @pytest.mark.thorough

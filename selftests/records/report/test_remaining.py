@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.procedures.gates import GATES, Phase
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.report.advice import get_advice
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
@@ -163,7 +162,7 @@ def test_status_agrees_with_the_definition_of_done_and_the_page(without, stopped
         story.decide(list_record_keys(gate)[0], verdict)
     log = story.log
     status = format_status(story)
-    checklist = "\n".join(format_done_lines(compute_done_progress(log)))
+    checklist = "\n".join(format_done_lines(log))
     entries = list_phase_entries(log, log.build_graph(), list_gate_statuses(log), None)
 
     done_row = "".join(re.findall(r"(?m)^done  phase (.*)", status))

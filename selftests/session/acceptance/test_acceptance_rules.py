@@ -25,7 +25,6 @@ from rke2_acceptance.records.applylog.state.acceptances import (
     AcceptanceRefusedError,
     list_records_to_accept,
 )
-from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
 from rke2_acceptance.records.report.findings import summarize_findings
 from rke2_acceptance.records.report.pages.render import write_log_page
@@ -365,7 +364,7 @@ def _assert_shown_as_accepted(site, gate_id):
     rows = [line.split()[:2] for line in format_status_lines(log, now, show_all=True)]
     assert [gate_id, "ACCEPTED"] in rows
     assert [gate_id, "PASS"] not in rows
-    done = "\n".join(format_done_lines(compute_done_progress(log)))
+    done = "\n".join(format_done_lines(log))
     assert f" {gate_id} ACCEPTED" in done
     assert f" {gate_id} PASS" not in done
     page = write_log_page(site.ledger.folder, log, now).read_text()

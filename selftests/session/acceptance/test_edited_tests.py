@@ -8,7 +8,6 @@ import pytest
 
 from rke2_acceptance.procedures.gates import Phase, released_tests
 from rke2_acceptance.procedures.gates.sources import locate_built_in_tests
-from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.applylog.state.log_state import LogReader
 from rke2_acceptance.records.report.console import format_done_lines, format_status_lines
 from selftests.passed import pass_all_before
@@ -53,7 +52,7 @@ def test_a_pass_after_an_edit_is_marked_until_the_released_test_passes(tmp_path)
     def read_summaries():
         log = LogReader(reports / "lab", "").read()
         status = " ".join(format_status_lines(log, datetime.now(UTC)))
-        done = " ".join(format_done_lines(compute_done_progress(log)))
+        done = " ".join(format_done_lines(log))
         return status, done
 
     assert run(f"--scenario={scenario}").status == 1

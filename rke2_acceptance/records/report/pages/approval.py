@@ -19,6 +19,7 @@ from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.done_progress import DoneProgress
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import Card
+from rke2_acceptance.records.report.drill_advice import describe_unfinished_attempts
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.rolls import format_roll_title
 
@@ -55,6 +56,7 @@ def describe_open_items(
         yield f"Drills are locked, because {leftover.gate} was not finished."
     if log.has_only_rolls:
         return
+    yield from describe_unfinished_attempts(log)
     shown_keys = {record.key for card in cards for record in card.records}
     by_reason: dict[str, list[str]] = {}
     accepted = [proof for proof in done.unsatisfied if proof.record and proof.record.acceptance]

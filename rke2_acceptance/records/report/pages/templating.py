@@ -277,6 +277,7 @@ def render_log_page(
     row_keys = {*log.latest_records, *log.checks, *(() if log.has_only_rolls else listed_keys)}
     for logged_roll in list(log.rolls.by_id.values())[-1:]:
         row_keys.update(record.key for record in logged_roll.records.values())
+    open_items = list(approval.describe_open_items(log, graph, done, cards))
     template = get_jinja_environment().get_template("log.html")
     return template.render(
         _build_common_variables(log, graph, records, cards, MAX_EVIDENCE_LENGTH),
@@ -292,14 +293,14 @@ def render_log_page(
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),
         done=done,
-        open_items=list(approval.describe_open_items(log, graph, done, cards)),
+        open_items=open_items,
         versions=versions.group_versions_by_date(log),
         decisions=approval.list_decisions(log, past),
         step=step,
         impact=describe_impact([step or ""]),
         rolls=rolls,
         open_roll=open_roll,
-        is_complete=not (open_roll or log.open_restore)
+        is_complete=not open_items
         and (is_last_roll_complete if log.has_only_rolls else done.complete),
         unlisted_records=[
             record for key, record in log.latest_records.items() if key not in listed_keys

@@ -131,6 +131,10 @@ def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list
         return [most_urgent] if has_suspect else limit_rows(rows, _MAX_EFFECTS)
     if label == "warnings":
         return limit_rows(rows, _MAX_WARNINGS)
+    findings = [row for row in rows if not row.startswith("- ")]
+    if card.status.is_about_undo and label == "observed" and "logged" in card.rows:
+        # Every finding of an undo is shown, but the quoted error can replace their details.
+        return rows if max_rows == _MAX_ROWS else findings
     # A repair that is cut short can do more harm than none.
     if (
         card.is_urgent
@@ -145,7 +149,7 @@ def _select_rows(card: Card, label: str, rows: list[str], max_rows: int) -> list
         steps = label_steps(get_record_findings(card.records[0])[0])
         max_rows = max(max_rows, len(steps.get(label, ())))
     # Another finding is more important than the details of one.
-    return limit_rows([row for row in rows if not row.startswith("- ")], max_rows)
+    return limit_rows(findings, max_rows)
 
 
 def format_cards(
@@ -168,7 +172,7 @@ def format_cards(
         if len(lines) <= max_lines:
             return lines
     # The cause of a gate's failure can do without its effects, which the report still has.
-    if len(cards) == 1 and "effects" in cards[0].rows and not cards[0].is_health:
+    if len(cards) == 1 and cards[0].rows.keys() & {"effects", "logged"} and not cards[0].is_health:
         rows = dict(cards[0].rows)
         for label in ("effects", "since", "examined"):
             if len(lines) > max_lines and label in rows:

@@ -47,6 +47,8 @@ LIMITS = {
     "undo_drain": 30.0,
     "ready_holds": 0.2,
 }
+# If a test cuts no connection, a busy machine need not make a command time out.
+UNCUT_COMMAND_LIMIT = 20.0
 DELAYS = Delays(
     keepalived_fall=0.05,
     keepalived_rise=0.03,

@@ -9,6 +9,7 @@ import pytest
 from rke2_acceptance.components.nodes.restore_guard import SEAL_DIR
 from rke2_acceptance.lab.components.restore.operator import run_printed_command
 from selftests.drills.killed import drill, lab_and_runners
+from selftests.drills.outliving import UNCUT_COMMAND_LIMIT
 from selftests.drills.runners import Kill
 from selftests.drills.test_killed_restore import CP01, CP02, CP03, SEALED
 from selftests.session.suite import begin
@@ -63,7 +64,8 @@ class Operator:
 
 @pytest.fixture
 def lab_runners(tmp_path):
-    with lab_and_runners(tmp_path, nodes=4, undo_outage=3600) as (lab, runners):
+    limits = {"undo_outage": 3600, "command": UNCUT_COMMAND_LIMIT}
+    with lab_and_runners(tmp_path, nodes=4, **limits) as (lab, runners):
         runners.follows_advice = False
         yield lab, runners
 

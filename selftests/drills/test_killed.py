@@ -5,6 +5,7 @@ from itertools import count
 import pytest
 
 from selftests.drills.killed import FAULT_STEPS, KILL_SERIES, drill, kinds, lab_and_runners
+from selftests.drills.outliving import UNCUT_COMMAND_LIMIT
 from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
@@ -59,7 +60,7 @@ def test_a_snapshot_may_be_killed_at_any_step(tmp_path):
 @pytest.mark.parametrize("gate", ["C.5", "C.6"])
 @pytest.mark.extended
 def test_a_signal_triggers_the_undo_immediately(tmp_path, gate):
-    with lab_and_runners(tmp_path) as (lab, runners):
+    with lab_and_runners(tmp_path, command=UNCUT_COMMAND_LIMIT) as (lab, runners):
         step_numbers = kinds(runners, gate)
         # C.6 differs from C.5 in what it stops and starts.
         chosen = {step: at for step, at in step_numbers.items() if gate == "C.5" or "rke2" in step}

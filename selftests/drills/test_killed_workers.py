@@ -7,6 +7,7 @@ import pytest
 
 from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.killed import FAULT_STEPS, KILL_SERIES, drill, kinds, lab_and_runners
+from selftests.drills.outliving import UNCUT_COMMAND_LIMIT
 from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
@@ -29,8 +30,7 @@ def cordon(world, name, *, wanted):
 def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(
     tmp_path, gate, first, distance
 ):
-    # No connection is cut here, so a busy machine need not make a command time out.
-    with workers(tmp_path, command=20.0) as (lab, runners):
+    with workers(tmp_path, command=UNCUT_COMMAND_LIMIT) as (lab, runners):
         killed = ""
         for at in count(first or FAULT_STEPS[gate], distance):
             ended = drill(runners, Kill(gate, at))
@@ -55,7 +55,7 @@ def test_after_sigkill_the_worker_recovers_and_the_next_run_reports_it(
 
 @pytest.mark.extended
 def test_the_next_run_undoes_a_drain_at_once_and_nothing_else(tmp_path):
-    with workers(tmp_path) as (lab, runners):
+    with workers(tmp_path, command=UNCUT_COMMAND_LIMIT) as (lab, runners):
         for step, at in kinds(runners, "W-1").items():
             ended = drill(runners, Kill("W-1", at))
             assert (runners.struck, ended.status) == (step, -9), ended.text

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.session.checks.assertion_tracing import parse_source_file
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
     from dis import Positions
     from types import CodeType, FrameType, UnionType
 
@@ -262,7 +262,7 @@ def _is_within(name: str, owner: str) -> bool:
     return f"{name}.".startswith(f"{owner}.")
 
 
-def _split_dict(targets: list[ast.expr], display: ast.Dict) -> list[tuple[ast.expr, ast.expr]]:
+def _split_dict(targets: Sequence[ast.expr], display: ast.Dict) -> list[tuple[ast.expr, ast.expr]]:
     """Return the assignment of each item, or none unless all the dictionary's keys are constant."""
     pairs: list[tuple[ast.expr, ast.expr]] = []
     for key, value in zip(display.keys, display.values, strict=True):

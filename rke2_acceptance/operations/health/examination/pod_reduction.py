@@ -45,6 +45,7 @@ _ATTEMPT_SECONDS: Final = 120
 _EXIT_PERIOD: Final = timedelta(hours=1)
 """The cause of an exit is logged within this time, which outlasts startup probes and timeouts."""
 _LEAP_YEAR: Final = timedelta(days=366)
+_HALF_YEAR: Final = timedelta(days=183)
 
 _TIME: Final = re.compile(
     r'(?:^[IWEF]|(?:^|\b(?:time|ts)"?[=:] ?"?)\d{4}-)(\d\d)-?(\d\d)[ T](\d\d:\d\d:\d\d)'
@@ -210,7 +211,7 @@ def drop_old_lines(
                 written = datetime.fromisoformat(match.expand(r"2024-\1-\2T\3Z"))
                 newest = newest or written
                 age = newest - written
-                if age < -_LEAP_YEAR / 2:
+                if age < -_HALF_YEAR:
                     # The line was written before the turn of the year.
                     age += _LEAP_YEAR
                 if age.total_seconds() > seconds:

@@ -41,11 +41,24 @@ def add_record(story, record, **fields):
     return story.add(LineKind.GATE, identity=IDENTITY, **record.to_fields(), **fields)
 
 
-def render_first_screen(log):
+def render_part(log, start, end):
     past = RunHistory(group_by_run(log.lines), {})
     page = render_log_page("lab", log, past, at=AT, head=log.lines[-1].head)
-    top = page[page.index("<header") : page.index("<nav")]
-    return " ".join(re.sub("<[^>]*>", "", top).split())
+    offset = page.index(start)
+    part = page[offset : page.index(end, offset)]
+    return " ".join(re.sub("<[^>]*>", "", part).split())
+
+
+def render_first_screen(log):
+    return render_part(log, "<header", "<nav")
+
+
+def render_done_label(log):
+    return render_part(log, '<h2 id="definition-of-done"', "</b>")
+
+
+def test_page_says_complete_when_nothing_is_open(done):
+    assert render_done_label(done.log) == "Definition of Done complete"
 
 
 def test_every_view_names_a_failing_gate_first_and_keeps_the_date(done):
@@ -72,6 +85,7 @@ def test_something_remains_while_a_health_check_fails(done):
     checklist = "\n".join(format_done_lines(done.log))
     assert checklist.startswith("OPEN NOW    These checks did not pass: H1.")
     assert "complete" not in checklist
+    assert render_done_label(done.log) == "Definition of Done see what is open above"
 
 
 def test_every_view_names_a_killed_drill_although_its_earlier_pass_stands(done):
@@ -80,6 +94,7 @@ def test_every_view_names_a_killed_drill_although_its_earlier_pass_stands(done):
     for view in ("\n".join(format_status_lines(log, AT)), checklist, render_first_screen(log)):
         assert "latest attempt at W-1" in view
         assert not re.search("Nothing\\.|complete", view)
+    assert render_done_label(log) == "Definition of Done see what is open above"
 
 
 @pytest.mark.thorough

@@ -226,7 +226,10 @@ def test_following_the_guide_completes_the_definition_of_done(tmp_path, capsys):
 
 
 def list_guide_runs():
-    """Return the arguments of each run of gates in the guide, except the one with a fault."""
+    """Return the arguments of each run of gates in the guide, except the one with a fault.
+
+    The lab has a login to Ceph, so the step that attests F2.d without one does not apply.
+    """
     text = GUIDE.read_text("utf-8") + PHASES.read_text("utf-8")
     ceph_steps = re.sub(r"(?m)^#+ .*", "", CEPH_GUIDE.read_text("utf-8"))
     text = text.replace("## Phase F: Ceph\n", f"## Phase F: Ceph\n{ceph_steps}")
@@ -235,6 +238,7 @@ def list_guide_runs():
         fill_placeholders(command.argv[1:])
         for command in find_commands_in_blocks(GUIDE.name, phases)
         if command.argv[0] == "rke2-acceptance" and "--scenario" not in shlex.join(command.argv)
+        if not any(argument.startswith("--attest=F2.d=") for argument in command.argv)
     ]
     assert len(runs) > len(Phase)
     return runs

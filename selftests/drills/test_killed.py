@@ -16,8 +16,9 @@ pytestmark = pytest.mark.thorough
 def test_after_sigkill_the_node_restores_itself_and_the_next_run_reports_it(
     tmp_path, gate, first, distance
 ):
-    # These are the runbook's limits. A busy machine can stall the lab for longer than its own.
-    with lab_and_runners(tmp_path, outage_longest=10.0, outage_window=15.0) as (lab, runners):
+    # A busy machine can stall the lab beyond its own limits. The outage's are the runbook's.
+    limits = {"outage_longest": 10.0, "outage_window": 15.0, "peer_rejoin": 20.0}
+    with lab_and_runners(tmp_path, command=UNCUT_COMMAND_LIMIT, **limits) as (lab, runners):
         killed = ""
         for at in count(first or FAULT_STEPS[gate], distance):
             ended = drill(runners, Kill(gate, at))

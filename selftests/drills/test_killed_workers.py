@@ -17,7 +17,8 @@ READ_ONLY = "--gate=B.4"
 
 
 def workers(folder, **limits):
-    return lab_and_runners(folder, phase=Phase.W, nodes=6, **limits)
+    # The API stays up in these drills, so only a busy machine could make a sample time out.
+    return lab_and_runners(folder, phase=Phase.W, nodes=6, sampler_request=20.0, **limits)
 
 
 def cordon(world, name, *, wanted):

@@ -85,7 +85,10 @@ def run_in_process(reports, scenario):
     scenarios = (load_scenario(SCENARIOS / scenario), load_scenario(reports / "short.yaml"))
     applied = frozenset({"rke-cp01"} if phase is Phase.C else ())
     failures = {}
-    with serve_lab(LabSettings(reports, scenarios, phase=phase)) as (_, inventory, _):
+    with serve_lab(LabSettings(reports, scenarios, phase=phase)) as (lab, inventory, loop):
+        if phase is Phase.D:
+            # The workers have just joined, and these limits do not wait for their Cilium agents.
+            loop.call_soon_threadsafe(lab.world.timeline.fast_forward, 0.0)
         cluster = load_inventory(inventory)
         with closing(_Client(cluster, BastionTransport(cluster))) as client:
             for key, verdict in GOLDEN[scenario].items():

@@ -12,8 +12,10 @@ from selftests.scenarios.comparing import shorten_limits
 from selftests.scenarios.replay import replay
 
 # The scenarios test the outcome of a drill, not its duration, so its waits are shortened.
+# That alone is no fault, so a healthy scenario keeps timeouts that suit a busy machine.
 SHORT = """\
 name: short
+healthy: true
 faults:
   - pace: 0.5
   - limit: {name: outage_watch, value: 0.5}
@@ -64,7 +66,6 @@ def _pass_drills(reports):
         ("gate_c", ["--authorize=Ana"]),
         ("", ["--gate=F6-1,P1,P2,P3,P4,F6-2", "--authorize=Ana"]),
     ):
-        # With any scenario, the lab's timeouts would be short enough to expire on a busy machine.
         result = replay(reports, None, selection, *options)
         assert result.rc == 0, result.console
     (reports / "complete").touch()

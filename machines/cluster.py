@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from machines import render, topology
 from machines.console import progress_step
@@ -171,6 +171,22 @@ def etcdctl(
         stdin=stdin,
         timeout=timeout,
     )
+
+
+def read_etcd_status(server: Container) -> dict[str, Any]:
+    """Return the status of the etcd member on this server."""
+    output = etcdctl(server, "endpoint", "status", "--write-out=json")
+    status: dict[str, Any] = json.loads(output)[0]["Status"]
+    return status
+
+
+def make_etcd_leader(new_leader: Container) -> None:
+    """Ask etcd's current leader to hand over to this server."""
+    member_id = read_etcd_status(new_leader)["header"]["member_id"]
+    for server in map(Container, topology.CONTROL_PLANES):
+        status = read_etcd_status(server)
+        if status["leader"] == status["header"]["member_id"] != member_id:
+            etcdctl(server, "move-leader", f"{member_id:x}")
 
 
 def check_control_plane_healthy(container: Container, expected_voters: int) -> list[str]:

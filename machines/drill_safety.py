@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from machines import cluster, freeze, lab, suite, topology
 from machines.commands import format_tail
@@ -56,32 +55,16 @@ def _run_drill(gate: str, verdict: str, reports: Path, *options: str, **env: str
     return result.output
 
 
-def _read_etcd_status(server: Container) -> dict[str, Any]:
-    """Return the status of the etcd member on this server."""
-    output = cluster.etcdctl(server, "endpoint", "status", "--write-out=json")
-    status: dict[str, Any] = json.loads(output)[0]["Status"]
-    return status
-
-
-def _make_leader(new_leader: Container) -> None:
-    """Ask etcd's current leader to hand over to this server."""
-    member_id = _read_etcd_status(new_leader)["header"]["member_id"]
-    for server in _SERVERS:
-        status = _read_etcd_status(server)
-        if status["leader"] == status["header"]["member_id"] != member_id:
-            cluster.etcdctl(server, "move-leader", f"{member_id:x}")
-
-
 def _spare_leader(reports: Path) -> None:
     """Make the drill's first choice the leader, and require that etcd holds no election."""
     _, leader, follower = _SERVERS
-    _make_leader(leader)
-    term = _read_etcd_status(leader)["raftTerm"]
+    cluster.make_etcd_leader(leader)
+    term = cluster.read_etcd_status(leader)["raftTerm"]
     suite.attest_unsupported_gates(reports, ("C.5",))
     output = _run_drill("C.6", "PASS", reports)
     require_texts(output, [f"the target is {follower.machine.name}"])
     require_texts(output, [f"the loss of etcd's leader ({leader.machine.name})"])
-    if _read_etcd_status(leader)["raftTerm"] != term:
+    if cluster.read_etcd_status(leader)["raftTerm"] != term:
         raise UnexpectedResultError("etcd held an election during the drill")
 
 

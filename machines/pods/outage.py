@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from machines.topology import Machine
 
 _VIP_HOLDER: Final = topology.CONTROL_PLANES[0]
+_LEADER: Final = topology.CONTROL_PLANES[1]
 _SERVER: Final = topology.CONTROL_PLANES[2]
 _AGENT: Final = topology.WORKERS[1]
 _TIMEOUT_SECONDS: Final = 400.0
@@ -69,6 +70,9 @@ def _restart_agent(config: str) -> None:
 def _run_drill(directory: Path, target: Machine, *, status: int) -> str:
     """Run C.6 on a healthy lab and return its output, or raise on another exit status."""
     lab.wait_until_healthy(_TIMEOUT_SECONDS)
+    # An election can fail keepalived's check on the other servers too. The VIP then moves again
+    # when they recover, and the drill rightly fails. Who leads must not decide this stage.
+    cluster.make_etcd_leader(Container(_LEADER))
     document = yaml.safe_load(lab.get_inventory_path().read_text())
     document["outage_target"] = target.name
     document["limits"] |= _LIMITS
@@ -93,6 +97,7 @@ def _require_facts(directory: Path, target: Machine) -> None:
     expected = {
         "stopped server": target.name,
         "etcd member stopped": True,
+        "etcd leader stopped": False,
         "VIP moved": target == _VIP_HOLDER,
         "Leases renewed": f"by {', '.join(others)} and {last}",
     }

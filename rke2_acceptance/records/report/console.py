@@ -46,11 +46,7 @@ from rke2_acceptance.records.report.advice import (
     make_command_formatter,
 )
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
-from rke2_acceptance.records.report.drill_advice import (
-    describe_leftover,
-    describe_unfinished_attempts,
-    list_due_undos,
-)
+from rke2_acceptance.records.report.drill_advice import describe_leftover, list_due_undos
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.left_out import (
     format_left_out_lines,
@@ -64,6 +60,7 @@ from rke2_acceptance.records.report.remaining import (
 from rke2_acceptance.records.report.restore_summary import format_status_line
 from rke2_acceptance.records.report.rolls import format_roll_lines
 from rke2_acceptance.records.report.run_summary import split_checks_by_cluster
+from rke2_acceptance.records.report.unfinished import describe_unfinished_work
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence
@@ -297,7 +294,7 @@ def format_done_lines(log: LogState) -> Iterator[str]:
     What fails now comes first, because many gates have no row. An unmet row is marked in capitals.
     """
     progress = compute_done_progress(log)
-    problems = [*map(str, progress.failing), *describe_unfinished_attempts(log)]
+    problems = [*map(str, progress.failing), *describe_unfinished_work(log)]
     if checks := run_summary.list_failing_checks(log):
         names = format_first_names(list(dict.fromkeys(check.gate for check in checks)), 5)
         problems.append(f"These checks did not pass: {names}.")

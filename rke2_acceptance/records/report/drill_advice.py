@@ -77,16 +77,6 @@ def list_unfinished_drills(statuses: Iterable[GateStatus], log: LogState) -> lis
     ]
 
 
-def describe_unfinished_attempts(log: LogState) -> list[str]:
-    """Return a sentence for each drill that was started again and has no new verdict."""
-    return [
-        f"The latest attempt at {gate.id} has not finished."
-        for gate in log.build_graph().gates
-        if gate.drill and log.current.find_unfinished_attempt(gate.id)
-        if log.rules.can_still_run(gate, has_workers=log.current.has_workers)
-    ]
-
-
 def describe_repair(record: GateRecord) -> str:
     """Return what has to happen before a gate that has failed is run again."""
     if has_freeze_ended(record):

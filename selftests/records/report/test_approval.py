@@ -21,6 +21,7 @@ from rke2_acceptance.records.report.overview import format_overview
 from rke2_acceptance.records.report.pages.phases import list_phase_entries
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.pages.templating import render_log_page
+from selftests.operations.rolls.report.builders import NODES, TARGET, RollLog
 from selftests.records.applylog.log_builder import (
     AT,
     IDENTITY,
@@ -95,6 +96,26 @@ def test_every_view_names_a_killed_drill_although_its_earlier_pass_stands(done):
         assert "latest attempt at W-1" in view
         assert not re.search("Nothing\\.|complete", view)
     assert render_done_label(log) == "Definition of Done see what is open above"
+
+
+def assert_open_on_page_and_checklist(log, text):
+    checklist = "\n".join(format_done_lines(log))
+    assert text in checklist.splitlines()[0]
+    assert text in render_first_screen(log)
+    assert "complete:" not in checklist
+    assert render_done_label(log) == "Definition of Done see what is open above"
+
+
+def test_page_and_checklist_name_an_open_restore(done):
+    log = done.add(LineKind.STEP, open_restore="r1").log
+    assert_open_on_page_and_checklist(log, "Restore r1 has not ended.")
+
+
+def test_page_and_checklist_name_an_open_upgrade(done):
+    for line in RollLog().open(NODES).lines:
+        if line.kind is LineKind.STEP:
+            done.add(line.kind, **line.fields)
+    assert_open_on_page_and_checklist(done.log, f"upgrade to {TARGET} has not ended.")
 
 
 @pytest.mark.thorough

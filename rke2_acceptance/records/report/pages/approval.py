@@ -19,9 +19,8 @@ from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.done_progress import DoneProgress
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report.cards import Card
-from rke2_acceptance.records.report.drill_advice import describe_unfinished_attempts
 from rke2_acceptance.records.report.pages.sections import RunHistory
-from rke2_acceptance.records.report.rolls import format_roll_title
+from rke2_acceptance.records.report.unfinished import describe_unfinished_work
 
 _MAX_NAMED_GATES: Final = 6
 _LATCH_ACTIONS: Final = {"cleared": "cleared the latch", "lock released": "released the drill lock"}
@@ -48,15 +47,9 @@ def describe_open_items(
     log: LogState, graph: TaskGraph, done: DoneProgress, cards: Sequence[Card]
 ) -> Iterator[str]:
     """Yield a sentence for everything that is open and has no card."""
-    if log.open_restore:
-        yield f"Restore {log.open_restore} has not ended."
-    if roll := log.rolls.find_open():
-        yield f"The {format_roll_title(roll)} has not ended."
-    if leftover := log.undo_tracker.leftover_locks:
-        yield f"Drills are locked, because {leftover.gate} was not finished."
+    yield from describe_unfinished_work(log)
     if log.has_only_rolls:
         return
-    yield from describe_unfinished_attempts(log)
     shown_keys = {record.key for card in cards for record in card.records}
     by_reason: dict[str, list[str]] = {}
     accepted = [proof for proof in done.unsatisfied if proof.record and proof.record.acceptance]

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from machines.pods.restore.operator import Operator
     from machines.steps import Step
 
+_UPGRADE_CONTROLLER: Final = ("--namespace=system-upgrade", "deployment/system-upgrade-controller")
 _PREFIX: Final = "restore-new-servers: "
 _LATE_WRITES: Final = 11
 _CORRECTION: Final = re.compile(r"(?m)^[ \w]*?(sed -i\S* .*)$")
@@ -165,6 +166,10 @@ def _require_healthy(team: _Team) -> None:
     """Require that health passes in the operator's log, and that all servers agree."""
     operator = team.operator
     power_cut.require_same_objects()
+    # `after` advises restarting operators. If this one ran on the survivor, it has crashed for as
+    # long as the API was away, and health would rightly report those restarts.
+    for action in ("restart", "status"):
+        cluster.kubectl("rollout", action, *_UPGRADE_CONTROLLER, timeout=120.0)
     # RKE2 deletes the records of snapshots that are gone, and its schedule takes new ones.
     cluster.kubectl("delete", "etcdsnapshotfiles", "--all")
     health.take_snapshots([server.machine for server in (SURVIVOR, *empty_machines.NEW_SERVERS)])

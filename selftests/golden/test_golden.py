@@ -42,7 +42,8 @@ def test_the_rehearsal_gives_its_verdicts_and_leaks_no_planted_secret(tmp_path):
     """This runs the script of `make rehearse`, so that CI need not rehearse a second time."""
     planted = Planted(tmp_path)
     planted.plant_the_labs()
-    scenario = planted.scenario("  - login-prints\n  - speaks-spanish")
+    # Nothing here delays the cluster, so the drills keep timeouts that suit a busy machine.
+    scenario = planted.scenario("  - login-prints\n  - speaks-spanish", healthy=True)
     options = [f"--scenario={scenario}", f"--junitxml={planted.reports / 'junit.xml'}"]
     options += ["-p", "selftests.golden.query_recorder"]
 

@@ -97,11 +97,12 @@ class Planted:
             "the password of Argo CD": "lab-only-no-password",
         }
 
-    def scenario(self, faults=""):
+    def scenario(self, faults="", *, healthy=False):
         """Write a scenario with secrets in objects, files, stderr and journals; return its path."""
         stderr = "; ".join(self._stderr_messages())
         lines = [
             "name: secrets wherever they could be",
+            f"healthy: {json.dumps(healthy)}",
             "faults:",
             *(
                 (

@@ -71,7 +71,7 @@ def _run_drill(directory: Path, target: Machine, *, status: int) -> str:
     """Run C.6 on a healthy lab and return its output, or raise on another exit status."""
     lab.wait_until_healthy(_TIMEOUT_SECONDS)
     # An election can fail keepalived's check on the other servers too. The VIP then moves again
-    # when they recover, and the drill rightly fails. Who leads must not decide this stage.
+    # when they recover, and the drill rightly fails. So the leader is never the target.
     cluster.make_etcd_leader(Container(_LEADER))
     document = yaml.safe_load(lab.get_inventory_path().read_text())
     document["outage_target"] = target.name

@@ -167,7 +167,7 @@ def _require_healthy(team: _Team) -> None:
     operator = team.operator
     power_cut.require_same_objects()
     # `after` advises restarting operators. If this one ran on the survivor, it has crashed for as
-    # long as the API was away, and health would rightly report those restarts.
+    # long as the API was unavailable, and health would rightly report those restarts.
     for action in ("restart", "status"):
         cluster.kubectl("rollout", action, *_UPGRADE_CONTROLLER, timeout=120.0)
     # RKE2 deletes the records of snapshots that are gone, and its schedule takes new ones.

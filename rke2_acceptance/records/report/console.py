@@ -58,7 +58,7 @@ from rke2_acceptance.records.report.remaining import (
     format_remaining_steps,
 )
 from rke2_acceptance.records.report.restore_summary import format_status_line
-from rke2_acceptance.records.report.rolls import format_roll_lines
+from rke2_acceptance.records.report.rolls import build_roll_status_cards, format_roll_lines
 from rke2_acceptance.records.report.run_summary import split_checks_by_cluster
 from rke2_acceptance.records.report.unfinished import describe_unfinished_work
 
@@ -295,7 +295,8 @@ def format_done_lines(log: LogState) -> Iterator[str]:
     """
     progress = compute_done_progress(log)
     problems = [*map(str, progress.failing), *describe_unfinished_work(log)]
-    if checks := run_summary.list_failing_checks(log):
+    roll_checks = [record for card in build_roll_status_cards(log) for record in card.records]
+    if checks := [*run_summary.list_failing_checks(log), *roll_checks]:
         names = format_first_names(list(dict.fromkeys(check.gate for check in checks)), 5)
         problems.append(f"These checks did not pass: {names}.")
     for problem in problems[:_MAX_LEADING_FAILURES]:

@@ -348,21 +348,30 @@ def build_roll_success_card(
 
 
 def build_roll_status_cards(log: LogState) -> list[Card]:
-    """Return the cards of the latest run of a roll, if it failed and its roll is not closed."""
-    for run in [run for run in log.rolls.runs.values() if run.step != "check"][-1:]:
+    """Return the cards of the latest run of a roll, if it failed and its roll is not closed.
+
+    A `before` that opened no roll cannot be abandoned, so a later check that passes clears it.
+    """
+    is_checked_since = False
+    for run in reversed(log.rolls.runs.values()):
+        if run.step == "check":
+            is_checked_since = is_checked_since or run.has_passed
+            continue
         logged = log.rolls.get_roll_of_run(run.id)
         roll = logged.build_state() if logged else None
-        if logged and (roll is None or roll.is_open):
-            failing = [
-                record
-                for record in logged.records.values()
-                if record.run == run.id
-                and record.verdict in FAILING_VERDICTS
-                # That a command came out of turn is no problem of the cluster.
-                and not (record.gate == f"{run.step}.state" and record.verdict is Verdict.FAIL)
-            ]
-            cards = build_roll_problem_cards(run, failing, log)
-            return [card for card in cards if card.records[0].roll_id]
+        is_open = roll.is_open if roll else not is_checked_since
+        if not (logged and is_open):
+            break
+        failing = [
+            record
+            for record in logged.records.values()
+            if record.run == run.id
+            and record.verdict in FAILING_VERDICTS
+            # That a command came out of turn is no problem of the cluster.
+            and not (record.gate == f"{run.step}.state" and record.verdict is Verdict.FAIL)
+        ]
+        cards = build_roll_problem_cards(run, failing, log)
+        return [card for card in cards if card.records[0].roll_id]
     return []
 
 

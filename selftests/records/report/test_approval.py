@@ -21,6 +21,7 @@ from rke2_acceptance.records.report.overview import format_overview
 from rke2_acceptance.records.report.pages.phases import list_phase_entries
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.pages.templating import render_log_page
+from rke2_acceptance.records.report.rolls import build_roll_status_cards
 from selftests.operations.rolls.report.builders import NODES, TARGET, RollLog
 from selftests.records.applylog.log_builder import (
     AT,
@@ -109,6 +110,33 @@ def assert_open_on_page_and_checklist(log, text):
 def test_page_and_checklist_name_an_open_restore(done):
     log = done.add(LineKind.STEP, open_restore="r1").log
     assert_open_on_page_and_checklist(log, "Restore r1 has not ended.")
+
+
+def add_roll_run(story, step, status, **fields):
+    roll = RollLog()
+    roll.start(step).gate("before.health", verdict="FAIL" if status else "PASS")
+    roll.add(LineKind.RUN_END, status=status)
+    for line in roll.lines:
+        story.add(line.kind, step, **line.fields | fields)
+    return story.log
+
+
+def test_a_refused_upgrade_is_open_in_every_view_until_a_check_passes(done):
+    add_roll_run(done, "before", 1)
+    log = add_roll_run(done, "check", 1, instance=None)
+    assert_open_on_page_and_checklist(log, "before.health")
+    assert "still open: before.health" in "".join(format_status_lines(log, AT))
+
+    log = add_roll_run(done, "check", 0, instance=None)
+    assert "complete:" in "".join(format_done_lines(log))
+    assert render_done_label(log) == "Definition of Done complete"
+    assert "nothing remains" in "".join(format_status_lines(log, AT))
+
+
+def test_a_check_does_not_clear_the_failure_of_an_open_upgrade():
+    roll = RollLog().open(NODES).reserve(NODES[0]).fail_node(NODES[0])
+    roll.start("check").end()
+    assert build_roll_status_cards(roll.state)
 
 
 def test_page_and_checklist_name_an_open_upgrade(done):

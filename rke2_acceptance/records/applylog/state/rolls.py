@@ -46,6 +46,7 @@ class RollRun:
     command: str
     started: datetime
     roll_id: str | None = None
+    has_passed: bool = False
 
 
 @dataclass(slots=True)
@@ -137,6 +138,8 @@ class RollHistory:
         """Update the history with the next line of a roll's run."""
         run = self.runs.get(line.run) or self._add_run(line)
         run.procedure = _get_text(line, "procedure")
+        if line.kind is LineKind.RUN_END:
+            run.has_passed = line.fields.get("status") == 0
         self.add_events(line)
         if not isinstance(roll_id := line.fields.get("instance"), str):
             return

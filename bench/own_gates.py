@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import tempfile
 from pathlib import Path
-from statistics import median
+from statistics import mean
 from typing import Final
 
 import yaml
@@ -18,8 +18,11 @@ _FACTOR: Final = 10
 _MAX_RATIO: Final = 12.0
 _START: Final = (1, 1)
 """The gates and nodes of a run that costs nothing but its start."""
-_CASES: Final = {"gates": ((30, 4), (300, 4)), "nodes": ((30, 4), (30, 40))}
+_SMALL: Final = (30, 4)
+_LARGE: Final = {"gates": (300, 4), "nodes": (30, 40)}
 _ROUNDS: Final = 3
+_SHORT_RUNS: Final = 3
+"""How often the two short runs are repeated before each long one."""
 
 # The lab runs in a child process, whose CPU time is not the suite's. The clock starts after
 # the main imports, because their time varies by a large part of what the smaller runbook costs.
@@ -36,19 +39,30 @@ exit(cli.main())
 def main() -> int:
     """Print the CPU times, and return 1 if they grow faster than the work."""
     argparse.ArgumentParser(prog="python -m bench.own_gates", description=__doc__).parse_args()
-    sizes = dict.fromkeys([_START, *(size for case in _CASES.values() for size in case)])
-    # The sizes take turns, so that a change in the machine's speed affects them alike.
-    rounds = [{size: _measure(*size) for size in sizes} for _ in range(_ROUNDS)]
-    seconds = {size: median(times[size] for times in rounds) for size in sizes}
+    seconds = _measure_all_sizes()
     rows = [(*size, f"{cpu:.2f} s") for size, cpu in seconds.items()]
     print(format_markdown_table(["Gates", "Nodes", "CPU time"], rows))
     missed_goals = []
-    for name, (small, large) in _CASES.items():
-        ratio = (seconds[large] - seconds[_START]) / (seconds[small] - seconds[_START])
+    for name, large in _LARGE.items():
+        ratio = (seconds[large] - seconds[_START]) / (seconds[_SMALL] - seconds[_START])
         print(f"{_FACTOR} times the {name}: {ratio:.1f} times the CPU time, without the start")
         if not 0 < ratio <= _MAX_RATIO:
             missed_goals.append(f"{_FACTOR} times the {name} cost at most {_MAX_RATIO:g} times")
     return report_goals(missed_goals)
+
+
+def _measure_all_sizes() -> dict[tuple[int, int], float]:
+    """Return the mean CPU time for each number of gates and of nodes.
+
+    The sizes take turns, so that a change in the machine's speed affects them alike. A ratio is
+    divided by the difference of the two short runs, which vary the most and so run most often.
+    Their median would leave out the slow moments that every long run includes.
+    """
+    samples: dict[tuple[int, int], list[float]] = {}
+    for large in list(_LARGE.values()) * _ROUNDS:
+        for size in [_START, _SMALL] * _SHORT_RUNS + [large]:
+            samples.setdefault(size, []).append(_measure(*size))
+    return {size: mean(times) for size, times in samples.items()}
 
 
 def _measure(gates: int, nodes: int) -> float:

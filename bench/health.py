@@ -19,11 +19,11 @@ from rke2_acceptance.cluster.inventory.health_checks import CHECKS
 from rke2_acceptance.cluster.queries.prefetch import prefetch
 from rke2_acceptance.cluster.transport.remote_client import RemoteClient
 from rke2_acceptance.cluster.transport.ssh.bastion import BastionTransport
+from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
+from rke2_acceptance.operations.diagnosis.examination.log_reader import build_log_requests
+from rke2_acceptance.operations.diagnosis.examination.object_reader import MAX_BYTES, MAX_REQUESTS
 from rke2_acceptance.operations.health.checks.firewall import check_server_ports
 from rke2_acceptance.operations.health.context import HealthContext
-from rke2_acceptance.operations.health.examination.examine import examine_nodes
-from rke2_acceptance.operations.health.examination.log_reader import build_log_requests
-from rke2_acceptance.operations.health.examination.object_reader import MAX_BYTES, MAX_REQUESTS
 from rke2_acceptance.operations.health.registry import list_run_checks
 
 if TYPE_CHECKING:

@@ -14,6 +14,13 @@ MOVED_PACKAGES: Final = {
     "messages": "common.messages",
     "monitoring": "records.monitoring",
     "network": "operations.network",
+    "operations.health.advice": "operations.diagnosis.advice",
+    "operations.health.causes": "operations.diagnosis.causes",
+    "operations.health.examination": "operations.diagnosis.examination",
+    "operations.health.premises": "operations.diagnosis.premises",
+    "operations.health.repair_filter": "operations.diagnosis.repair_filter",
+    "operations.health.sandboxes": "operations.diagnosis.sandboxes",
+    "operations.health.state_rules": "operations.diagnosis.state_rules",
     "preflight": "operations.preflight",
     "procedure": "procedures.model",
     "queries": "cluster.queries",
@@ -26,7 +33,7 @@ MOVED_PACKAGES: Final = {
     "transport": "cluster.transport",
     "workstation": "common.workstation",
 }
-"""The packages of release 0.6 that moved, and their new paths. A module keeps its name in them."""
+"""The packages and modules that moved whole, and their new paths. Submodules keep their names."""
 
 RENAMED_FIXTURES: Final = {
     "echoes": "ping",

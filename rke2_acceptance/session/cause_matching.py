@@ -12,7 +12,7 @@ from rke2_acceptance.common.findings.causes import (
     Cause,
     is_shown_by_gate,
 )
-from rke2_acceptance.operations.health.examination.gate_causes import Causes
+from rke2_acceptance.operations.diagnosis.examination.gate_causes import Causes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

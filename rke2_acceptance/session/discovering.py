@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.workstation.installation import UNDISCOVERED_SUFFIX
 from rke2_acceptance.drills.notes import LabeledNote
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.discovery import storage
 from rke2_acceptance.operations.discovery.discover import (
     build_seed,
@@ -32,7 +33,6 @@ from rke2_acceptance.operations.discovery.hosts import (
     ApiUnavailableError,
     EtcdOnlyLoginError,
 )
-from rke2_acceptance.operations.health.causes import API_CAUSE
 from rke2_acceptance.session import api_only
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.commands.init import print_problems, run_init_command

@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.findings import Finding
     from rke2_acceptance.cluster.queries.polling import Clock
     from rke2_acceptance.cluster.queries.requests import Client
-    from rke2_acceptance.operations.health.examination.chains import ObjectExaminer
-    from rke2_acceptance.operations.health.examination.evidence import NodeState
+    from rke2_acceptance.operations.diagnosis.examination.chains import ObjectExaminer
+    from rke2_acceptance.operations.diagnosis.examination.evidence import NodeState
     from rke2_acceptance.session.gate_causes import CauseFinder
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run_state import RunState
@@ -128,7 +128,7 @@ class Examiner:
 
     def _serialize(self, attempt: GateAttempt, explanations: Sequence[Explanation]) -> Any:
         """Return the explanations as the log stores them, with the repairs that may be offered."""
-        from rke2_acceptance.operations.health.advice import refer_to_role
+        from rke2_acceptance.operations.diagnosis.advice import refer_to_role
         from rke2_acceptance.session.gate_advice import is_bringing_up
 
         is_bring_up = is_bringing_up(self.run, attempt)
@@ -233,8 +233,8 @@ class Examiner:
         if cluster.api_was_down or cluster.is_partial or self._list_disrupted_nodes():
             return []
         if self._objects is None:
-            from rke2_acceptance.operations.health.examination.chains import ObjectExaminer
-            from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
+            from rke2_acceptance.operations.diagnosis.examination.chains import ObjectExaminer
+            from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
             now = datetime.now(UTC) + cluster.clock_offset
             ctx = Context(cluster, client, "", now, {}, has_open_restore=self._has_open_restore())
@@ -253,7 +253,7 @@ class Examiner:
     def _examine_running_nodes(self, findings: Sequence[Finding]) -> list[Explanation]:
         """Explain from its logs why one of RKE2's jobs fails on a node that may well be Ready."""
         from rke2_acceptance.cluster.queries.known_causes import Topic
-        from rke2_acceptance.operations.health.examination.examine import examine_nodes
+        from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
 
         cluster = self.run.cluster
         if cluster.is_api_only:
@@ -303,7 +303,10 @@ class Examiner:
                 ids_by_node.setdefault(agent.name, ["H13.unknown cluster"])
         if cluster.is_api_only or not ids_by_node:
             return []
-        from rke2_acceptance.operations.health.examination.examine import MAX_NODES, examine_nodes
+        from rke2_acceptance.operations.diagnosis.examination.examine import (
+            MAX_NODES,
+            examine_nodes,
+        )
 
         results = self._health_results
         names = ids_by_node.keys() - results.keys() - self._list_disrupted_nodes()
@@ -334,7 +337,7 @@ class Examiner:
 
         A gate can fail for other reasons too, so a node on which RKE2 works is left alone.
         """
-        from rke2_acceptance.operations.health.examination.examine import examine_nodes
+        from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
 
         cluster = self.run.cluster
         names = {

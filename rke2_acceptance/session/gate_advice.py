@@ -9,7 +9,7 @@ from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
-from rke2_acceptance.operations.health.advice import prepare_advice
+from rke2_acceptance.operations.diagnosis.advice import prepare_advice
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind
 from rke2_acceptance.records.applylog.health.results import RESULTS
 from rke2_acceptance.session.restore.ended import find_open_restore

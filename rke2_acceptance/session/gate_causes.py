@@ -16,9 +16,9 @@ from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.drills.advice import adapt_advice
-from rke2_acceptance.operations.health.advice import prepare_advice
-from rke2_acceptance.operations.health.examination.examine import examine_nodes
-from rke2_acceptance.operations.health.examination.gate_causes import (
+from rke2_acceptance.operations.diagnosis.advice import prepare_advice
+from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
+from rke2_acceptance.operations.diagnosis.examination.gate_causes import (
     MAX_WORKERS,
     Causes,
     query_causes,

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding
-from rke2_acceptance.operations.health.policy import adapt_commands
+from rke2_acceptance.operations.diagnosis.commands import adapt_commands
 
 pytestmark = pytest.mark.thorough
 

@@ -35,8 +35,8 @@ LEAVES = (ast.Name, ast.Attribute, ast.Constant, ast.expr_context, ast.alias)
 RELEVANT = re.compile(r"(?i)hint|(?<![a-z])fix|steps|advi[cs]e|repair")
 REVIEWED = {
     # These copy or set the declarations themselves.
-    "health/policy.py:_adapt_to_kubeconfig",
-    "health/policy.py:adapt_commands",
+    "diagnosis/commands.py:_adapt_to_kubeconfig",
+    "diagnosis/commands.py:adapt_commands",
     "queries/finding_catalog.py:list_repair_steps",
     "queries/findings.py:_escape_quoted_newlines",
     "queries/findings.py:_from_parts",

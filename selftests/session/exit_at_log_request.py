@@ -2,7 +2,7 @@
 
 import os
 
-from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
+from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 
 STATUS = 42
 

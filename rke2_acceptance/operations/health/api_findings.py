@@ -17,7 +17,7 @@ from rke2_acceptance.cluster.queries.kube.objects import (
 from rke2_acceptance.cluster.queries.requests import HttpResponse, NoResponse
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.identity import build_kube_system_request
-from rke2_acceptance.operations.health.causes import API_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE, ETCD_QUORUM_CAUSE
 from rke2_acceptance.operations.health.removed_parts import list_open_failures
 
 if TYPE_CHECKING:

@@ -22,10 +22,11 @@ from rke2_acceptance.cluster.queries.findings import (
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.operations.diagnosis.advice import prepare_advice
+from rke2_acceptance.operations.diagnosis.commands import adapt_commands
+from rke2_acceptance.operations.diagnosis.sandboxes import attribute_to_cni
 from rke2_acceptance.operations.health import policy, removed_parts, rolls
-from rke2_acceptance.operations.health.advice import prepare_advice
 from rke2_acceptance.operations.health.permissions import explain_refusal
-from rke2_acceptance.operations.health.sandboxes import attribute_to_cni
 from rke2_acceptance.operations.health.scaling import excuse_scaling
 from rke2_acceptance.operations.health.skipped import excuse_skipped
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
@@ -333,7 +334,7 @@ class HealthContext(Context):
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         # Nothing after the filter may add advice.
         findings = prepare_advice(findings, self)
-        findings = [policy.adapt_commands(finding, self.cluster) for finding in findings]
+        findings = [adapt_commands(finding, self.cluster) for finding in findings]
         return _prepare_findings(policy.merge_findings(findings), self.history, self.now)
 
     def _record_api_only(self) -> None:

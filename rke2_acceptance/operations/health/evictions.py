@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import Finding, Level
 from rke2_acceptance.cluster.queries.kube.lists import get_pods
 from rke2_acceptance.common.messages.text import format_count
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -2,30 +2,26 @@
 
 from __future__ import annotations
 
-import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cluster.inventory.access import Rke2Paths
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Fix,
     Level,
     Urgency,
-    reword,
     split_into_findings,
 )
-from rke2_acceptance.cluster.queries.kube.objects import UNAVAILABLE_CAUSE
-from rke2_acceptance.cluster.transport.adaptation import remove_sudo
 from rke2_acceptance.common.findings.catalog import find_entry
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_count, format_first_names
-from rke2_acceptance.operations.health.causes import (
+from rke2_acceptance.operations.diagnosis.causes import (
     API_CAUSE,
     ETCD_QUORUM_CAUSE,
     list_dead_member_ids,
 )
+from rke2_acceptance.operations.diagnosis.tenants import NEVER_TENANTS, is_tenant_namespace
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -36,16 +32,6 @@ if TYPE_CHECKING:
 
 TENANTS: Final = "tenants"
 """The kind and the cause of the warning that summarizes a check's findings about tenants."""
-# Rancher's agents belong to the platform too.
-_NEVER_TENANTS: Final = frozenset({"", "kube-system", "cattle-system", "cattle-fleet-system"})
-_KUBECTL: Final = re.compile(
-    r"(?:^|(?<=[`(])|(?<=[:;|&] ))kubectl(?= )(?! '?--(?:kubeconfig|context)=)"
-)
-_UNAVAILABLE_API_FIX: Final = Fix(
-    "The API server is starting, or cannot reach etcd or the service behind this request. Try "
-    "again in a minute. If it still fails, run health with `--ssh`, which also checks the servers.",
-    Effect.HARMLESS,
-)
 _MAX_DETAILS: Final = 20
 _MAX_COMMANDS: Final = 3
 
@@ -152,49 +138,6 @@ def attribute_to_outage(finding: Finding, cluster: Cluster) -> Finding:
     return finding.copy_with(symptom_of=(*finding.symptom_of, *outages))
 
 
-def adapt_commands(finding: Finding, cluster: Cluster) -> Finding:
-    """Return the finding with commands that the SSH user can run as they are printed.
-
-    A node whose login is root may not have sudo. Someone who gave only `--ssh` may have no
-    kubeconfig, and RKE2 puts neither its kubectl on the PATH nor its kubeconfig in reach.
-    """
-    if cluster.api_login:
-        return _adapt_to_kubeconfig(finding, cluster.api_login.kubectl)
-    as_root = tuple(f"on {node.name}: " for node in cluster.nodes if not node.login.sudo)
-    prefix = ""
-    for server in cluster.api_servers:
-        if cluster.discovered and server.name == cluster.admin_host:
-            paths = server.paths or Rke2Paths()
-            variable = f"KUBECONFIG={paths.kubeconfig}"
-            prefix = f"on {server.name}: sudo env {variable} {paths.data_dir}/bin/"
-
-    def adapt(steps: Sequence[str]) -> tuple[str, ...]:
-        texts = [prefix + step if step.startswith("kubectl ") else step for step in steps]
-        texts = [remove_sudo(text) if text.startswith(as_root) else text for text in texts]
-        return tuple(map(reword, steps, texts))
-
-    return finding.copy_with(diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))
-
-
-def _adapt_to_kubeconfig(finding: Finding, kubectl: str) -> Finding:
-    """Return the finding with commands that name the run's kubeconfig.
-
-    The operator's current context may be another cluster. A command on a host is kept only if it
-    is the repair, or if there is no other way to look.
-    """
-
-    def adapt(steps: Iterable[str]) -> tuple[str, ...]:
-        return tuple(
-            step if step.startswith("on ") else reword(step, _KUBECTL.sub(lambda _: kubectl, step))
-            for step in steps
-        )
-
-    if finding.cause == UNAVAILABLE_CAUSE and not finding.fix:
-        finding = finding.copy_with(fix=(_UNAVAILABLE_API_FIX,))
-    local = [step for step in finding.diagnose if not step.startswith("on ")]
-    return finding.copy_with(diagnose=adapt(local or finding.diagnose), fix=adapt(finding.fix))
-
-
 def attribute_to_drill(finding: Finding, drills: Sequence[RunningDrill]) -> Finding:
     """Name the running drill that disrupts the finding's node, and advise no repair meanwhile."""
     for drill in drills:
@@ -206,12 +149,6 @@ def attribute_to_drill(finding: Finding, drills: Sequence[RunningDrill]) -> Find
                 fix=(Fix(advice, Effect.HARMLESS),),
             )
     return finding
-
-
-def is_tenant_namespace(namespace: str, platform: Sequence[str] | None) -> bool:
-    """Return whether a namespace is neither one of the system's nor matches a platform pattern."""
-    is_listed = any(fnmatchcase(namespace, pattern) for pattern in platform or ())
-    return namespace not in _NEVER_TENANTS and not is_listed
 
 
 def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | None) -> list[Finding]:
@@ -252,7 +189,7 @@ def merge_findings(findings: Iterable[Finding]) -> list[Finding]:
 
 def _rank_platform_first(finding: Finding) -> tuple[tuple[int, int], bool, str]:
     """Return a key with which many failing applications cannot crowd out a system workload."""
-    return finding.rank, finding.namespace not in _NEVER_TENANTS, finding.id
+    return finding.rank, finding.namespace not in NEVER_TENANTS, finding.id
 
 
 def _merge_group(group: Sequence[Finding]) -> Finding:

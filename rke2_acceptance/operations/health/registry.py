@@ -11,6 +11,7 @@ from rke2_acceptance.cluster.inventory.health_checks import explain_left_out
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.operations.diagnosis.state_rules import check_service_proxy
 from rke2_acceptance.operations.health.api_findings import needs_api
 from rke2_acceptance.operations.health.checks import (
     argocd,
@@ -44,7 +45,6 @@ from rke2_acceptance.operations.health.checks import (
 )
 from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.operations.health.rolls import OpenRoll
-from rke2_acceptance.operations.health.state_rules import check_service_proxy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator

@@ -24,7 +24,7 @@ from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.components.control_plane.charts import has_bundled_name, is_bundled
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus
-from rke2_acceptance.operations.health.causes import etcd_member_cause, list_blamed_nodes
+from rke2_acceptance.operations.diagnosis.causes import etcd_member_cause, list_blamed_nodes
 from rke2_acceptance.procedures.rolls.events import RollKind, RollSetting
 from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
 from rke2_acceptance.procedures.rolls.store import RollStore

@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.json_models import parse_optional_time
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes
+from rke2_acceptance.cluster.queries.kube.nodes import STARTUP_TAINT
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_age
@@ -26,10 +27,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.cluster.queries.kube.workloads import Workload
 
-STARTUP_TAINT: Final = re.compile(
-    r".+/(uninitialized|unregistered|agent-not-ready)|node\.kubernetes\.io/not-ready"
-)
-"""Matches the taints that a cloud provider, an autoscaler or a driver removes from a new node."""
 REMOVAL_TAINTS: Final = frozenset(
     {"ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted", "karpenter.sh/disruption"}
 )

@@ -9,7 +9,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.common.findings.catalog import has_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
-from rke2_acceptance.operations.health.causes import (
+from rke2_acceptance.operations.diagnosis.causes import (
     etcd_member_cause,
     full_disk_cause,
     list_blamed_nodes,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.operations.health.repair_filter import filter_findings
+from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
 from rke2_acceptance.operations.network.check import check_network
 from rke2_acceptance.records.applylog.health.results import RESULTS, serialize_finding
 

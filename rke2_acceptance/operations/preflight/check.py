@@ -34,7 +34,7 @@ from rke2_acceptance.components.nodes.start_rules.values import check_values
 from rke2_acceptance.components.nodes.start_rules.versions import check_version_accepts_node
 from rke2_acceptance.components.nodes.startup import check_ignored_keys
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.operations.health.repair_filter import filter_findings
+from rke2_acceptance.operations.diagnosis.repair_filter import filter_findings
 from rke2_acceptance.operations.preflight import comparisons, join, registry
 from rke2_acceptance.operations.preflight.curl import build_request
 from rke2_acceptance.operations.preflight.machines import (

@@ -8,7 +8,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.etcd.majority import count_quorum
-from rke2_acceptance.operations.health.examination.log_reader import format_log_command
+from rke2_acceptance.operations.diagnosis.examination.log_reader import format_log_command
 from rke2_acceptance.operations.restore.actions import Wait
 from rke2_acceptance.operations.restore.scripts import STATE_DIR
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.operations.health.examination.log_reader import build_log_requests, read_log
-from rke2_acceptance.operations.health.examination.reduction import find_decisive_lines
+from rke2_acceptance.operations.diagnosis.examination.log_reader import build_log_requests, read_log
+from rke2_acceptance.operations.diagnosis.examination.reduction import find_decisive_lines
 from rke2_acceptance.operations.restore.conditions import format_acceptance_hint, format_off_hint
 
 if TYPE_CHECKING:

@@ -31,7 +31,7 @@ from rke2_acceptance.components.control_plane.helm_releases import (
     read_releases,
     request_bundled_releases,
 )
-from rke2_acceptance.operations.health.causes import workload_cause
+from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.roll_checks.target import get_target
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.releases import load_releases

@@ -27,9 +27,9 @@ from rke2_acceptance.common.findings.catalog import all_codes_have_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.components.etcd.majority import count_quorum
+from rke2_acceptance.operations.diagnosis.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.operations.disruption.acceptances import find_acceptance, offer_acceptance
 from rke2_acceptance.operations.health import registry
-from rke2_acceptance.operations.health.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.operations.health.context import HealthContext
 from rke2_acceptance.procedures.rolls.state import NodeStatus
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT

@@ -17,7 +17,7 @@ from rke2_acceptance.cluster.transport.routes import list_hosts_behind
 from rke2_acceptance.common.findings.catalog import has_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.operations.health.causes import list_blamed_nodes
+from rke2_acceptance.operations.diagnosis.causes import list_blamed_nodes
 from rke2_acceptance.procedures.rolls.events import RollKind
 
 if TYPE_CHECKING:

@@ -17,11 +17,11 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd import etcd, spare_quorum
 from rke2_acceptance.components.etcd.members import Peer
 from rke2_acceptance.components.etcd.status import MemberState
-from rke2_acceptance.operations.health import repair_filter
-from rke2_acceptance.operations.health.causes import ETCD_QUORUM_CAUSE
+from rke2_acceptance.operations.diagnosis import repair_filter
+from rke2_acceptance.operations.diagnosis.causes import ETCD_QUORUM_CAUSE
+from rke2_acceptance.operations.diagnosis.examination import gate_causes
 from rke2_acceptance.operations.health.checks import etcd as health_etcd
 from rke2_acceptance.operations.health.checks import quorum as health_quorum
-from rke2_acceptance.operations.health.examination import gate_causes
 from rke2_acceptance.operations.restore import conditions, members, overwrite, reused_ids, survivors
 from rke2_acceptance.operations.restore.actions import Wait
 from rke2_acceptance.operations.restore.attempt import Attempt

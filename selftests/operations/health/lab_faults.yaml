@@ -145,7 +145,7 @@ exceptions:
 not_breaking:
   - reason: >-
       This only adds evidence for the examination of what has failed for another reason.
-      selftests/operations/health/examination covers these.
+      selftests/operations/diagnosis/examination covers these.
     faults: [unit-logs, pod-log, port-closed]
   - reason: >-
       This is a fact about the host that the host rules read. It does not stop a running node, and

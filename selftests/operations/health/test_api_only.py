@@ -23,6 +23,7 @@ from rke2_acceptance.cluster.queries.requests import (
 )
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.common.workstation.examples import TEMPLATES
+from rke2_acceptance.operations.diagnosis.commands import adapt_commands
 from rke2_acceptance.operations.discovery.api_only import (
     _require_a_listed_node,
     measure_clock_offset,
@@ -32,7 +33,6 @@ from rke2_acceptance.operations.health.permissions import (
     _list_missing_permissions,
     list_needed_permissions,
 )
-from rke2_acceptance.operations.health.policy import adapt_commands
 from rke2_acceptance.records.applylog.health.history import HealthHistory
 from rke2_acceptance.records.applylog.record import GateRecord
 from selftests.in_process_client import InProcessClient

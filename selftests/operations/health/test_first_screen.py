@@ -10,7 +10,7 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.transport.errors import build_command_error
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.operations.health.policy import adapt_commands
+from rke2_acceptance.operations.diagnosis.commands import adapt_commands
 from rke2_acceptance.records.applylog.health.results import VERSIONS
 from rke2_acceptance.records.report.cards import Card, CardStatus
 from rke2_acceptance.records.report.health.overview import describe_cluster

@@ -11,8 +11,8 @@ from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.kube.pods import _convert_pod, summarize_pods
 from rke2_acceptance.cluster.queries.requests import HttpResponse
 from rke2_acceptance.components.pods.system_components import _build_not_ready_finding
+from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
 from rke2_acceptance.operations.health.checks.pods import _build_finding
-from rke2_acceptance.operations.health.examination.object_reader import ObjectReader
 
 CRASHED = {"terminated": {"exitCode": 1, "reason": "Error"}}
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.lab.replies import CannedReply
-from rke2_acceptance.operations.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.operations.diagnosis.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
 from selftests.operations.health.harness import fault, merge, reply, timestamp
 from selftests.operations.health.node_changes import (
     BASTION,

@@ -10,9 +10,9 @@ import pytest
 from rke2_acceptance.cluster.queries.json_models import convert_json
 from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
 from rke2_acceptance.operations.health.boots import count_restarts_by_restores, list_restore_periods
 from rke2_acceptance.operations.health.context import HealthContext
-from rke2_acceptance.operations.health.examination.examine import examine_nodes
 from rke2_acceptance.operations.restore import after
 from rke2_acceptance.operations.restore.attempt import Attempt
 from rke2_acceptance.operations.restore.private_files import remove_stale_parts

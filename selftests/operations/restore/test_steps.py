@@ -13,7 +13,7 @@ from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome, RejoinOutcome
 from rke2_acceptance.lab.model.journal import write_etcd_log
-from rke2_acceptance.operations.health.examination.examine import examine_nodes
+from rke2_acceptance.operations.diagnosis.examination.examine import examine_nodes
 from rke2_acceptance.operations.restore.attempt import Workspace
 from rke2_acceptance.operations.restore.scripts import STATE_DIR
 from rke2_acceptance.records.report.console import format_status_lines

@@ -34,6 +34,10 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+STARTUP_TAINT: Final = re.compile(
+    r".+/(uninitialized|unregistered|agent-not-ready)|node\.kubernetes\.io/not-ready"
+)
+"""Matches the taints that a cloud provider, an autoscaler or a driver removes from a new node."""
 ARGUMENTS_ANNOTATION: Final = "rke2.io/node-args"
 _ENVIRONMENT_ANNOTATION: Final = "rke2.io/node-env"
 _FLAG: Final = re.compile(r"--.*|-[a-z](?:=.*)?", re.DOTALL)

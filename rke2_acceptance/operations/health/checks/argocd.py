@@ -26,7 +26,7 @@ from rke2_acceptance.components.argocd.cli import (
     get_argocd_namespace,
     quote_error,
 )
-from rke2_acceptance.operations.health.causes import API_CAUSE, ETCD_NOSPACE_CAUSE
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE, ETCD_NOSPACE_CAUSE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

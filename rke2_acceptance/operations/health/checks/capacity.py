@@ -15,6 +15,7 @@ from rke2_acceptance.cluster.queries.kube.storage import PersistentVolume
 from rke2_acceptance.cluster.queries.kube.workloads import Autoscaler, Budget
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
+from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.health.api_findings import (
     build_object_finding,
     get_level_for_age,
@@ -23,7 +24,6 @@ from rke2_acceptance.operations.health.api_findings import (
     needs_api,
     seconds_since,
 )
-from rke2_acceptance.operations.health.causes import workload_cause
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -37,9 +37,9 @@ from rke2_acceptance.components.nodes.certificates import (
     list_required_files,
 )
 from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.health import certificate_events
 from rke2_acceptance.operations.health.api_findings import leave_out_if_forbidden, needs_api
-from rke2_acceptance.operations.health.causes import API_CAUSE
 from rke2_acceptance.procedures.rolls.version import parse_kubernetes_version
 
 if TYPE_CHECKING:

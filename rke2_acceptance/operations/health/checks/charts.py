@@ -29,14 +29,14 @@ from rke2_acceptance.components.control_plane.helm_releases import (
     read_releases,
     request_bundled_releases,
 )
+from rke2_acceptance.operations.diagnosis.causes import workload_cause
+from rke2_acceptance.operations.diagnosis.tenants import is_tenant_namespace
 from rke2_acceptance.operations.health.api_findings import (
     build_object_finding,
     is_recent,
     needs_api,
     seconds_since,
 )
-from rke2_acceptance.operations.health.causes import workload_cause
-from rke2_acceptance.operations.health.policy import is_tenant_namespace
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -199,8 +199,8 @@ def _check_logs(
     if ctx.is_speculative or not suspects:
         return
     # The examination takes time to import, and most runs never need it.
-    from rke2_acceptance.operations.health.examination.helm_log import find_failed_attempt  # noqa: PLC0415
-    from rke2_acceptance.operations.health.examination.object_reader import ObjectReader  # noqa: PLC0415
+    from rke2_acceptance.operations.diagnosis.examination.helm_log import find_failed_attempt  # noqa: PLC0415
+    from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader  # noqa: PLC0415
 
     reader = ObjectReader(ctx)
     for chart in suspects:

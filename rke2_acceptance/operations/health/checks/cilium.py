@@ -41,7 +41,7 @@ from rke2_acceptance.components.cilium.status import (
     CiliumStatus,
     iter_error_messages,
 )
-from rke2_acceptance.operations.health.causes import API_CAUSE
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.health.checks import workloads
 from rke2_acceptance.procedures.rolls.rules import list_nodes_in_transition
 

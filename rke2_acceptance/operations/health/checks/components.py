@@ -34,13 +34,13 @@ from rke2_acceptance.components.nodes.api import (
 )
 from rke2_acceptance.components.nodes.kubelets import query_kubelets
 from rke2_acceptance.components.nodes.listeners import LOOPBACK
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.health.api_findings import (
     is_target_silent,
     leave_out_if_not_forwarded,
     needs_api,
 )
-from rke2_acceptance.operations.health.causes import API_CAUSE
 from rke2_acceptance.operations.health.checks.vip import check_one_holder
 from rke2_acceptance.operations.health.evictions import check_evictions, group_evicted_pods
 from rke2_acceptance.operations.health.rates import (

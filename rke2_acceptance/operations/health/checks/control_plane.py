@@ -21,18 +21,18 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.cluster.queries.x509 import parse_certificates
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.kubelets import measure_age
-from rke2_acceptance.operations.health.api_findings import (
-    build_object_finding,
-    is_recent,
-    needs_api,
-)
-from rke2_acceptance.operations.health.causes import (
+from rke2_acceptance.operations.diagnosis.causes import (
     ETCD_NOSPACE_CAUSE,
     ETCD_QUORUM_CAUSE,
     ETCD_SLOW_DISK_CAUSE,
     list_dead_member_ids,
     list_dead_node_ids,
     workload_cause,
+)
+from rke2_acceptance.operations.health.api_findings import (
+    build_object_finding,
+    is_recent,
+    needs_api,
 )
 from rke2_acceptance.operations.health.checks.webhook_calls import check_calls
 from rke2_acceptance.operations.health.leases import get_read_time, observe_renewals

@@ -17,8 +17,12 @@ from rke2_acceptance.components.secrets.encryption import (
     Encryption,
     check_encryption_enabled,
 )
+from rke2_acceptance.operations.diagnosis.causes import (
+    API_CAUSE,
+    ETCD_QUORUM_CAUSE,
+    etcd_member_cause,
+)
 from rke2_acceptance.operations.health import rolls
-from rke2_acceptance.operations.health.causes import API_CAUSE, ETCD_QUORUM_CAUSE, etcd_member_cause
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
 

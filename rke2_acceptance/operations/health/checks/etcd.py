@@ -34,8 +34,8 @@ from rke2_acceptance.components.etcd.status import (
     check_etcd_voter_condition,
 )
 from rke2_acceptance.components.nodes.installation import Installation
-from rke2_acceptance.operations.health import causes
-from rke2_acceptance.operations.health.causes import (
+from rke2_acceptance.operations.diagnosis import causes
+from rke2_acceptance.operations.diagnosis.causes import (
     API_CAUSE,
     ETCD_NOSPACE_CAUSE,
     ETCD_QUORUM_CAUSE,

@@ -9,7 +9,7 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import excerpt, require_success
 from rke2_acceptance.common.messages.text import format_first_names
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

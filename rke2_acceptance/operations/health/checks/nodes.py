@@ -9,12 +9,13 @@ from rke2_acceptance.cluster.queries.context import Measurement, node_cause
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_nodes, get_objects
 from rke2_acceptance.cluster.queries.kube.model import Reference
-from rke2_acceptance.cluster.queries.kube.nodes import NodeLease, RegisteredNode
+from rke2_acceptance.cluster.queries.kube.nodes import STARTUP_TAINT, NodeLease, RegisteredNode
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
+from rke2_acceptance.operations.diagnosis.state_rules import check_shared_addresses
 from rke2_acceptance.operations.health.api_findings import (
     build_object_finding,
     is_recent,
@@ -22,8 +23,7 @@ from rke2_acceptance.operations.health.api_findings import (
     needs_api,
 )
 from rke2_acceptance.operations.health.leases import get_read_time, observe_renewals
-from rke2_acceptance.operations.health.scaling import REMOVAL_TAINTS, STARTUP_TAINT
-from rke2_acceptance.operations.health.state_rules import check_shared_addresses
+from rke2_acceptance.operations.health.scaling import REMOVAL_TAINTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,7 +11,7 @@ from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.api import Api
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.health.checks import (
     certificates,
     quorum,

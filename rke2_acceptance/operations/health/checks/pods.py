@@ -15,7 +15,10 @@ from rke2_acceptance.cluster.queries.results import require_success
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
+from rke2_acceptance.operations.diagnosis.causes import workload_cause
+from rke2_acceptance.operations.diagnosis.sandboxes import check_sandboxes, find_blocking_events
+from rke2_acceptance.operations.diagnosis.tenants import is_tenant_namespace
 from rke2_acceptance.operations.health.api_findings import is_recent, needs_api
 from rke2_acceptance.operations.health.boots import (
     Boots,
@@ -23,10 +26,7 @@ from rke2_acceptance.operations.health.boots import (
     record_boots,
     was_restarted_by_roll,
 )
-from rke2_acceptance.operations.health.causes import workload_cause
 from rke2_acceptance.operations.health.checks.resources import measure_growth_since_boot
-from rke2_acceptance.operations.health.policy import is_tenant_namespace
-from rke2_acceptance.operations.health.sandboxes import check_sandboxes, find_blocking_events
 from rke2_acceptance.records.applylog.health.history import DAY, find_previous_reading
 
 if TYPE_CHECKING:

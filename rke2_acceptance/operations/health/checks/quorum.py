@@ -16,7 +16,7 @@ from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus, EtcdStatus
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.health.checks.removed_members import describe_removed_servers
 
 if TYPE_CHECKING:

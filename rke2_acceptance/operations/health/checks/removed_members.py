@@ -14,7 +14,7 @@ from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
 from rke2_acceptance.components.nodes.installation import Installation
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -16,7 +16,7 @@ from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.installation import Installation
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.health.rates import (
     forecast_hours,
     measure_increase,

@@ -15,7 +15,7 @@ from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.components.etcd.reclaim import format_crictl
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.units import check_unit_running
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -31,8 +31,8 @@ from rke2_acceptance.components.etcd.snapshot_schedule import find_longest_inter
 from rke2_acceptance.components.etcd.snapshots import Snapshots
 from rke2_acceptance.components.etcd.uploads import list_failed_uploads, list_own_uploads
 from rke2_acceptance.components.nodes.installation import Installation
-from rke2_acceptance.operations.health import causes
-from rke2_acceptance.operations.health.causes import API_CAUSE
+from rke2_acceptance.operations.diagnosis import causes
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -27,7 +27,7 @@ from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_age
 from rke2_acceptance.components.nodes.rancher import SYSTEM_AGENT_UNIT
 from rke2_acceptance.components.nodes.units import check_unit_running
-from rke2_acceptance.operations.health import causes
+from rke2_acceptance.operations.diagnosis import causes
 from rke2_acceptance.operations.health.checks.resources import Kernel, measure_growth_since_boot
 
 if TYPE_CHECKING:

@@ -23,11 +23,11 @@ from rke2_acceptance.components.nodes.readiness import (
 )
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_complete
 from rke2_acceptance.components.pods.system_components import Components
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
+from rke2_acceptance.operations.diagnosis.state_rules import VERSIONS_CAUSE, check_version_skew
 from rke2_acceptance.operations.health import rolls
 from rke2_acceptance.operations.health.api_findings import leave_out_if_forbidden
-from rke2_acceptance.operations.health.causes import API_CAUSE
 from rke2_acceptance.operations.health.skipped import check_nodes_left_behind
-from rke2_acceptance.operations.health.state_rules import VERSIONS_CAUSE, check_version_skew
 from rke2_acceptance.procedures.rolls.events import RollKind
 from rke2_acceptance.procedures.rolls.state import NodeStatus, Roll
 from rke2_acceptance.records.applylog.health.results import VERSIONS

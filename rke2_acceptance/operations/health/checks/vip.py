@@ -20,8 +20,8 @@ from rke2_acceptance.components.vip.vip import (
     check_no_worker_has_vip,
     check_vip_on_preferred_server,
 )
-from rke2_acceptance.operations.health import causes
-from rke2_acceptance.operations.health.causes import API_CAUSE
+from rke2_acceptance.operations.diagnosis import causes
+from rke2_acceptance.operations.diagnosis.causes import API_CAUSE
 from rke2_acceptance.operations.health.policy import classify_message
 
 if TYPE_CHECKING:

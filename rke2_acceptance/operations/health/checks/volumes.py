@@ -35,6 +35,7 @@ from rke2_acceptance.components.pods.system_components import (
     Components,
     check_csi_pods_running,
 )
+from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.health import api_findings
 from rke2_acceptance.operations.health.api_findings import (
     get_level_for_age,
@@ -43,7 +44,6 @@ from rke2_acceptance.operations.health.api_findings import (
     needs_api,
     seconds_since,
 )
-from rke2_acceptance.operations.health.causes import workload_cause
 from rke2_acceptance.operations.health.checks.pods import is_starting
 
 if TYPE_CHECKING:

@@ -23,12 +23,12 @@ from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_count
+from rke2_acceptance.operations.diagnosis.causes import workload_cause
 from rke2_acceptance.operations.health.api_findings import (
     is_target_silent,
     leave_out_if_forbidden,
     leave_out_if_not_forwarded,
 )
-from rke2_acceptance.operations.health.causes import workload_cause
 from rke2_acceptance.operations.health.checks.components import (
     WEBHOOK_CALLS_METRIC,
     WEBHOOK_REJECTIONS_METRIC,

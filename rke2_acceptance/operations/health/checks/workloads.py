@@ -30,6 +30,12 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_age, format_count, format_first_names
 from rke2_acceptance.components.pods.dns_service import find_dns_services, list_name_servers
+from rke2_acceptance.operations.diagnosis.add_ons import ADD_ONS, COREDNS
+from rke2_acceptance.operations.diagnosis.causes import (
+    ETCD_NOSPACE_CAUSE,
+    list_dead_node_ids,
+    workload_cause,
+)
 from rke2_acceptance.operations.health.api_findings import (
     build_object_finding,
     get_level_for_age,
@@ -37,11 +43,6 @@ from rke2_acceptance.operations.health.api_findings import (
     is_recent,
     needs_api,
     seconds_since,
-)
-from rke2_acceptance.operations.health.causes import (
-    ETCD_NOSPACE_CAUSE,
-    list_dead_node_ids,
-    workload_cause,
 )
 from rke2_acceptance.operations.health.checks.pods import (
     find_outside_causes,
@@ -59,18 +60,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.pods import PodSummary
     from rke2_acceptance.operations.health.context import HealthContext
 
-_COREDNS: Final = "kube-system/rke2-coredns-rke2-coredns"
-# The default name of the main workload of each chart that RKE2 bundles.
-ADD_ONS: Final = {
-    "rke2-calico": "tigera-operator/tigera-operator",
-    "rke2-cilium": "kube-system/cilium",
-    "rke2-coredns": _COREDNS,
-    "rke2-flannel": "kube-system/kube-flannel-ds",
-    "rke2-ingress-nginx": "kube-system/rke2-ingress-nginx-controller",
-} | {
-    f"rke2-{name}": f"kube-system/rke2-{name}"
-    for name in ("canal", "metrics-server", "multus", "snapshot-controller", "traefik")
-}
 # The other workloads of those charts, which cannot stand in for the main one.
 _AUXILIARY: Final = re.compile(
     r"autoscaler|node-?local|node-cache|default-?backend|cilium-(operator|envoy|node-init)|hubble"
@@ -407,12 +396,12 @@ def _describe_missing_dns_service(addresses: Sequence[IpAddress]) -> Finding:
         f"no DNS Service answers at {' or '.join(map(str, addresses))}, "
         "so pods cannot resolve names",
         code="H31.no-endpoint",
-        where=_COREDNS,
+        where=COREDNS,
         urgency=Urgency.CLUSTER_DOWN,
         diagnose=("kubectl get services -A",),
         fix=("Restore the DNS Service, with the address that `cluster-dns` gives to pods.",),
-        cause=workload_cause(_COREDNS),
-        subjects=[Subject(Kind.SERVICE, _COREDNS)],
+        cause=workload_cause(COREDNS),
+        subjects=[Subject(Kind.SERVICE, COREDNS)],
     )
 
 
@@ -436,7 +425,7 @@ def _describe_unserved_dns_service(ctx: HealthContext, service: Service) -> Find
         symptom_of=list_dead_node_ids(*(endpoint.node_name for endpoint in endpoints)),
         # Earlier releases used the bundled name for any DNS Service.
         waivable_as=(
-            ("H31", _COREDNS),
+            ("H31", COREDNS),
             *(("H17", str(pod)) for pod in pods if pod.workload == workload),
         ),
         subjects=[Subject(Kind.SERVICE, str(service))],

@@ -1,0 +1,65 @@
+"""Prepares the advice of gates and health checks: filters it, and refers to the Ansible role."""
+
+from collections.abc import Collection, Iterable
+
+from rke2_acceptance.cluster.inventory.cluster import Cluster, Role
+from rke2_acceptance.cluster.inventory.parts import Part
+from rke2_acceptance.cluster.queries.context import Context
+from rke2_acceptance.cluster.queries.finding_catalog import list_shown_repair_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, reword
+from rke2_acceptance.common.findings.repairs import Edit, Effect
+from rke2_acceptance.operations.diagnosis.repair_filter import Withheld, filter_findings
+from rke2_acceptance.records.applylog.explanations import only_restarts
+
+
+def prepare_advice(
+    findings: Iterable[Finding], ctx: Context, *, may_send: bool = True, is_bring_up: bool = False
+) -> list[Finding]:
+    """Return the findings with the advice for their cards."""
+    prepared = []
+    for finding in filter_findings(findings, ctx, may_send=may_send):
+        nodes = finding.where.split(", ")
+        steps = list_shown_repair_steps(finding)
+        fix = refer_to_role(steps, ctx.cluster, nodes, is_bring_up=is_bring_up)
+        prepared.append(finding if fix == steps else finding.copy_with(fix=fix))
+    return prepared
+
+
+class _RoleNote(Fix):
+    """The step that names the role."""
+
+
+def refer_to_role(
+    steps: tuple[str, ...], cluster: Cluster, nodes: Collection[str], *, is_bring_up: bool
+) -> tuple[str, ...]:
+    """Return the filtered steps of a repair on these nodes, with the role if they edit settings.
+
+    Applying the role restarts RKE2. That is only advised during a bring-up, because rolls and
+    restores decide themselves when a node may restart.
+    """
+    edits = {step.edits for step in steps if isinstance(step, Fix) and step.edits}
+    has_note = any(isinstance(step, _RoleNote) for step in steps)
+    if has_note or not edits or not cluster.has(Part.RUNBOOK_SITE):
+        return steps
+    roles = {node.role for node in cluster.nodes if node.name in nodes} or set(Role)
+    if edits <= {Edit.SERVER_SETTING, Edit.FIXED_SETTING}:
+        roles = {Role.CONTROL_PLANE}
+    names = sorted("rke2-agent" if role is Role.WORKER else "rke2-server" for role in roles)
+    variables = f"the {' or '.join(names)} role's variables"
+    if not is_bring_up:
+        note = f"If you change a setting, also correct {variables}."
+        return (*steps, _RoleNote(note, Effect.HARMLESS))
+    steps = tuple(reword(step, step.replace(getattr(step, "location", ""), "")) for step in steps)
+    corrections = (steps[0], *(step for step in steps[1:] if not only_restarts(step)))
+    if Edit.FIXED_SETTING in edits:
+        note = (
+            "Once a cluster has started, this setting cannot be changed by a restart. Correct "
+            f"{variables}. If it has started with the wrong value, agree on a rollback with "
+            "the lead."
+        )
+        return (*corrections, _RoleNote(note, Effect.HARMLESS))
+    if edits == {Edit.IN_PART} or any(isinstance(step, Withheld) for step in steps):
+        note = f"Change no setting of RKE2 by hand. If one is wrong, correct {variables}."
+        return (_RoleNote(note, Effect.HARMLESS), *steps)
+    advice = f"Correct {variables} and apply it again, to one node at a time:"
+    return (_RoleNote(advice, Effect.STOPS_NODE), *corrections)

@@ -61,6 +61,9 @@ VERDICT_ORDER: Final = tuple(
 NOT_DUE: Final = "NOT DUE"
 """Shown in place of a verdict for a drill that is already done."""
 _HEALTH_SELECTION: Final = "health"
+_STATUSES_TO_GO_ON: Final = frozenset(
+    {CardStatus.ACCEPTED, CardStatus.GREEN, CardStatus.ALL_PASSED, CardStatus.ADOPTED}
+)
 _OPTIONAL_CHECKS: Final = frozenset({"H38"})
 """The logs and the tests/ directories of release 0.4 lack these checks, which only warn."""
 
@@ -115,21 +118,22 @@ def format_verdict_counts(verdicts: Iterable[str]) -> str:
     return ", ".join(f"{counts[verdict]} {verdict}" for verdict in order if counts[verdict])
 
 
-def _list_results(records: Sequence[GateRecord], run: LoggedRun) -> tuple[list[str], list[str]]:
-    """Return one result for each selected gate, and the ids of the gates that the run has added.
+def get_counted_result(record: GateRecord) -> str:
+    """Return the record's verdict, or WARN for a health check that passed with a warning."""
+    has_warning = find_check(record.gate) and get_status(record) == CardStatus.WARN
+    return CardStatus.WARN.value if has_warning else record.verdict
 
-    The results have the names that the rows have, so a health check with a warning is WARN.
-    """
+
+def _list_results(records: Sequence[GateRecord], run: LoggedRun) -> tuple[list[str], list[str]]:
+    """Return one result for each selected gate, and the ids of the gates that the run has added."""
     selected = _list_gate_ids(map(str, as_list(run.start and run.start.fields.get("gates"))))
     results: list[str] = []
     added_ids = []
     for record in list_worst_records(records):
         if selected and record.gate not in selected and gates.is_built_in(record.gate):
             added_ids.append(record.gate)
-        elif find_check(record.gate) and get_status(record) == CardStatus.WARN:
-            results.append(CardStatus.WARN.value)
         else:
-            results.append(record.verdict)
+            results.append(get_counted_result(record))
     return [*results, *(NOT_DUE for _ in _list_gate_ids(run.not_due))], added_ids
 
 
@@ -149,10 +153,12 @@ def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     if not phases:
         is_custom = any("::" in key for key in selected)
         return "custom checks" if is_custom else _HEALTH_SELECTION, "check"
-    makes_changes = any(
-        gate and (gate.needs_authorization or gate.creates) for gate in selected.values()
+    # A user's gate can send any command, even if it is not marked as a drill.
+    may_make_changes = any(
+        gate and (gate.needs_authorization or gate.creates or gate.is_declared)
+        for gate in selected.values()
     )
-    noun = "gate" if makes_changes else "read-only gate"
+    noun = "gate" if may_make_changes else "read-only gate"
     return f"phase{'s' if phases[1:] else ''} {', '.join(phases)}", noun
 
 
@@ -180,7 +186,24 @@ def build_run_cards(
 
     `abort_reason` says what ended the run early, if anything did.
     """
-    roll_run = log.rolls.runs.get(run_id)
+    run = LoggedRun(run_id, [line for line in log.lines if line.run == run_id])
+    cards = _build_cards_from_verdicts(records, log, run, selected_count, abort_reason)
+    if _has_failure_status(run) and cards[0].status in _STATUSES_TO_GO_ON:
+        # The cause is `--fail-on=warning` or an error that only pytest reports.
+        has_warnings = any(record.facts.get("remarks") for record in records)
+        cards[0].status = CardStatus.WARN if has_warnings else CardStatus.INCOMPLETE
+    return cards
+
+
+def _build_cards_from_verdicts(
+    records: Sequence[GateRecord],
+    log: LogState,
+    run: LoggedRun,
+    selected_count: int,
+    abort_reason: str,
+) -> list[Card]:
+    """Return a card for each of the run's problems, or else one that says what has passed."""
+    roll_run = log.rolls.runs.get(run.id)
     kind = find_run_kind(record.key for record in records)
     if kind and kind.build_cards and not abort_reason and len(records) >= selected_count:
         return list(load_function(kind.build_cards)(records, log))
@@ -189,7 +212,6 @@ def build_run_cards(
         if roll_run
         else _build_failure_cards(records, log)
     )
-    run = LoggedRun(run_id, [line for line in log.lines if line.run == run_id])
     missed = max(0, selected_count - len(run.not_due) - len({record.key for record in records}))
     if run.not_due and not (records or abort_reason or missed):
         cards.append(_build_nothing_measured_card(_list_gate_ids(run.not_due), log))
@@ -210,9 +232,14 @@ def build_run_cards(
         summary = (
             _format_pass_summary(records, verdicts, "gate", roll_run.started) if records else ""
         )
-        is_complete = not format_unchecked(records)
+        is_complete = not (format_unchecked(records) or _has_failure_status(run))
         return [roll_cards.build_roll_success_card(roll_run, log, summary, is_complete=is_complete)]
     return cards or [_build_success_card(records, log, run)]
+
+
+def _has_failure_status(run: LoggedRun) -> bool:
+    """Return whether the run has ended with an exit status other than 0."""
+    return bool(run.end and run.end.fields.get("status"))
 
 
 def _count_further_missed_nodes(run: LoggedRun, records: Sequence[GateRecord]) -> int:
@@ -286,9 +313,6 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     if warning_count and CardStatus.WARN not in gate_verdicts:
         card.headline += f" {format_count(warning_count, 'warning')}."
     card.headline += f" Checked again: {', '.join(added_ids)}." if added_ids else ""
-    if phases and run.end and run.end.fields.get("status"):
-        # The cause is `--fail-on=warning` or an error that only pytest reports.
-        card.status = CardStatus.WARN if warning_count else CardStatus.INCOMPLETE
     step = advice.get_advice(statuses, log) if phases else None
     if skipped:
         drills = _list_due_drills(skipped, statuses, log)

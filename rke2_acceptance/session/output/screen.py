@@ -42,6 +42,7 @@ from rke2_acceptance.records.report.run_summary import (
     format_api_outage,
     format_done_summary,
     format_verdict_counts,
+    get_counted_result,
     list_vip_holders,
     list_worst_records,
 )
@@ -449,7 +450,7 @@ class Screen:
             gate_ids = {gate.id for gate, _, _ in run.selected}
             selected = format_count(len(gate_ids), describe_selection(gate_ids)[1])
             records = list_worst_records(run.records)
-            verdicts: list[str] = [record.verdict for record in records if not is_left_out(record)]
+            verdicts = [get_counted_result(record) for record in records if not is_left_out(record)]
             left_out = len(records) - len(verdicts)
             verdicts += (NOT_DUE for _ in {key.partition("[")[0] for key in run.not_due})
             counts = [format_verdict_counts(verdicts), f"{left_out} left out" if left_out else ""]

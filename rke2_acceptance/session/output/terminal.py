@@ -17,6 +17,7 @@ from rke2_acceptance.session.state import (
     CLUSTER,
     COMMAND_FAILED,
     INVENTORY_SOURCE,
+    RUN,
     SELECTED_ITEMS,
     SUITE_ACTIVE,
 )
@@ -202,6 +203,11 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> Generator[
     yield
     if SCREEN in config.stash:
         config.stash[SCREEN].print_summary()
+        if session.exitstatus and not (config.stash[RUN].status or config.stash[RUN].log_error):
+            # `--max-warnings` and other plugins act after the end of the run has been logged.
+            status = int(session.exitstatus)
+            line = f"INCOMPLETE  pytest or a plugin has changed the exit status to {status}"
+            config.stash[RUN].live.print_results([line])
     elif message:
         print(message, file=sys.stderr)
 

@@ -6,7 +6,7 @@ import re
 from copy import copy
 from enum import IntEnum, StrEnum
 from operator import not_
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar, cast
 
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.common.findings.repairs import Edit, Precondition, Premise
 
 T = TypeVar("T")
+H = TypeVar("H", bound=str)
 
 Findings: TypeAlias = "tuple[str, ...]"
 """The messages that a check returns for the operator. An empty tuple means that it passed."""
@@ -50,11 +51,22 @@ def _escape_quoted_newlines(hint: str, observed: str) -> str:
     return reword(hint, escaped)
 
 
-class Diagnose(str):  # noqa: SLOT000
+class Hint(str):  # noqa: SLOT000
+    """What to do next. It is labelled `next`, unless a subclass says whether it only reads.
+
+    A string operation returns a plain string, which has lost the label and the declarations of a
+    `Fix`. mypy rejects that as a hint. Derive one hint from another with `reword`.
+    """
+
+
+NO_HINT: Final = Hint()
+
+
+class Diagnose(Hint):
     """A hint that only reads, such as a command that shows a log. It is labelled `diagnose`."""
 
 
-class Fix(str):  # noqa: SLOT000
+class Fix(Hint):
     """A hint that changes something, on the cluster or in a file. It is labelled `fix`.
 
     Attributes:
@@ -95,7 +107,7 @@ class Fix(str):  # noqa: SLOT000
         return fix
 
 
-class MixedHint(str):  # noqa: SLOT000
+class MixedHint(Hint):
     """A hint whose first `diagnose_lines` lines only read, and whose others are a `repair`."""
 
     diagnose_lines: int = 0
@@ -107,10 +119,10 @@ def declare_steps(effect: Effect, *steps: str) -> tuple[Fix, ...]:
     return tuple(Fix(step, effect) for step in steps)
 
 
-def reword(hint: str, text: str) -> str:
+def reword(hint: H, text: str) -> H:
     """Return the text with the hint's label and declarations, which string operations drop."""
-    if not isinstance(hint, Fix | Diagnose | MixedHint):
-        return text
+    if not isinstance(hint, Hint):
+        return cast("H", text)
     reworded = type(hint)(text)
     vars(reworded).update(vars(hint))
     return reworded

@@ -271,8 +271,9 @@ def test_the_readme_says_how_to_repeat_its_transcript():
     arguments = re.findall(r"(?m)^\$ pytest (.+)", RUNBOOK_PART)
     expected = [settings.setup, *(f"pytest {settings.options} {text}" for text in arguments)]
     commands = [step.command for step in read_steps(RUNBOOK_PART)]
-    shown = [command for command in commands if command.startswith("pytest")]
-    assert list(map(shlex.split, shown)) == list(map(shlex.split, expected))
+    # Both of the README's installations provide `rke2-acceptance`, but only one provides `pytest`.
+    shown = [shlex.split(command) for command in commands if "--lab" in command]
+    assert shown == [["rke2-acceptance", *shlex.split(command)[1:]] for command in expected]
 
 
 @pytest.mark.thorough

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec
 
@@ -25,7 +25,7 @@ from rke2_acceptance.api import (
     soft_assertions,
 )
 from rke2_acceptance.cluster.queries.assertions import collect_failures
-from rke2_acceptance.cluster.queries.findings import wait_for
+from rke2_acceptance.cluster.queries.findings import ProvisionalFinding, wait_for
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import (
@@ -50,10 +50,8 @@ from rke2_acceptance.components.nodes.units import (
     check_unit_running,
     check_units_stay_up,
 )
-from rke2_acceptance.components.pods.assertions import (
-    describe_pods,
-    get_pod_nodes,
-)
+from rke2_acceptance.components.pods.assertions import convert_pods, describe_pods, get_pod_nodes
+from rke2_acceptance.components.pods.crashes import CrashWatch, watch_pods
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.components.preconditions import bastion
 from rke2_acceptance.components.preconditions.checkouts import allow_untracked_files
@@ -71,9 +69,11 @@ from rke2_acceptance.components.workers.agents import (
     format_taint,
 )
 from rke2_acceptance.records.applylog.health.results import LEFT_OUT
+from rke2_acceptance.records.applylog.state.disruptions import was_disrupted
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
+    from datetime import datetime
 
     from kubernetes.client import ApiClient, V1Pod, V1Taint
     from testinfra.modules.service import Service
@@ -170,9 +170,11 @@ def retry(
             }
             # Only the first attempt may use the results that the phase has already fetched.
             arguments = chain([cached], repeat(fresh))
+            crashes = CrashWatch(fixtures["pods"], partial(_was_disrupted, fixtures["run"]))
 
             def attempt() -> None:
                 with (
+                    crashes.attempt(),
                     explain_failure(hint=hint),
                     soft_checks(),
                     softly(may_be_effect=may_be_effect, subjects=subjects),
@@ -184,12 +186,26 @@ def retry(
             then(**{name: fixtures[name] for name in then_names})
 
         # pytest provides the fixtures that the signature names.
-        names = dict.fromkeys([*test_names, *then_names, "cluster", "wait"])
+        names = dict.fromkeys([*test_names, *then_names, "cluster", "wait", "pods", "run"])
         parameters = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY) for name in names]
         vars(run_test)["__signature__"] = inspect.Signature(parameters)
         return run_test
 
     return decorate
+
+
+def watch_for_crashes(pods: Iterable[V1Pod]) -> None:
+    """Make `@retry` repeat a passing test while one of the pods' containers has just crashed.
+
+    Such a container must keep running for 45 s, and another exit fails the test at once.
+    """
+    watch_pods(convert_pods(pods))
+
+
+def _was_disrupted(run: Run, node: str, moment: datetime) -> bool:
+    """Return whether a drill in the run's log was affecting the node at that moment."""
+    servers = [server.name for server in run.cluster.control_planes]
+    return was_disrupted(run.ledger.read().lines, node, moment, servers)
 
 
 class _FreshQuery(BoundQueryMethod[Any, ..., Any]):
@@ -248,6 +264,17 @@ def assert_after_restart(
 ) -> None:
     """Repeat failed assertions for as long as pods may need to recover from a restart."""
     assert_eventually(assertions, wait, after_restart_policy(cluster.limits), description)
+
+
+def assert_after_crash(
+    assertions: Callable[[], None], wait: Wait, cluster: Cluster, description: str
+) -> None:
+    """Repeat the assertions only if they pass, but a container has just restarted."""
+    findings = collect_failures(assertions)
+    if any(isinstance(finding, ProvisionalFinding) for finding in findings):
+        assert_after_restart(assertions, wait, cluster, description)
+    else:
+        require_no_findings(findings)
 
 
 def assert_after_cilium_starts(

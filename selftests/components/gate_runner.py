@@ -109,7 +109,7 @@ class FixtureClient:
         return {request: build_result(request, reply)}
 
 
-def run_gate(world, gate, node="", before=frozenset(), standing=None):
+def run_gate(world, gate, node="", before=frozenset(), standing=None, *, log_lines=()):
     """Run the gate and return its outcome: PASS, FAIL or UNKNOWN, as the session would.
 
     Any other exception propagates.
@@ -129,7 +129,11 @@ def run_gate(world, gate, node="", before=frozenset(), standing=None):
         "applied_before": before,
         "current_verdicts": standing or {},
         "statement": raise_not_attested,
-        "run": SimpleNamespace(is_after_done=False),
+        "run": SimpleNamespace(
+            is_after_done=False,
+            cluster=world.cluster,
+            ledger=SimpleNamespace(read=lambda: SimpleNamespace(lines=log_lines)),
+        ),
         **{
             fixture_name: get_observer_class(fixture_name)(world.cluster, world)
             for fixture_name in OBSERVERS

@@ -122,6 +122,8 @@ class JoinedWorld(World):
                 and pod["metadata"]["labels"].get(key) == value
             ]
             return 200, build_pod_list(selected)
+        if path.startswith("/api/v1/namespaces/kube-system/pods/"):
+            return self.find_pod_document(path.rpartition("/")[2])
         for listing, kind, items in (
             (LIST_NODES, "Node", self.nodes),
             (LIST_LEASES, "Lease", self.leases(now)),
@@ -137,6 +139,12 @@ class JoinedWorld(World):
                     else not_found_response(name)
                 )
         raise AssertionError(path)
+
+    def find_pod_document(self, name):
+        for pod in build_pod_list(self.pods)["items"]:
+            if pod["metadata"]["name"] == name:
+                return 200, {"kind": "Pod", **pod}
+        return not_found_response(name)
 
     def leases(self, now):
         return {

@@ -48,6 +48,7 @@ from ..helpers import (
     record_pod_nodes,
     retry,
     soft_checks,
+    watch_for_crashes,
 )
 
 if TYPE_CHECKING:
@@ -129,6 +130,7 @@ def test_coredns_runs(kube: ApiClient, record: Record) -> None:
     record_pod_nodes(record, "pods", pods)
     pods = exclude_replaced_pods(pods)
     assert pods, f"CoreDNS: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     assert_pods_ready(pods, "CoreDNS")
     record("observed", describe_ready_pods(pods, "CoreDNS"))
 
@@ -154,6 +156,7 @@ def test_the_coredns_autoscaler_runs(kube: ApiClient, record: Record) -> None:
     record_pod_nodes(record, "pods", pods)
     pods = exclude_replaced_pods(pods)
     assert pods, f"CoreDNS autoscaler: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     assert_pods_ready(pods, "CoreDNS autoscaler")
     record("observed", describe_ready_pods(pods, "CoreDNS autoscaler"))
 
@@ -177,6 +180,7 @@ def test_metrics_server_runs(kube: ApiClient, record: Record) -> None:
     record_pod_nodes(record, "pods", pods)
     pods = exclude_replaced_pods(pods)
     assert pods, f"metrics-server: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     assert_pods_ready(pods, "metrics-server")
     record("observed", describe_ready_pods(pods, "metrics-server"))
 
@@ -201,6 +205,7 @@ def test_two_cilium_operators_run(kube: ApiClient, cluster: Cluster, record: Rec
     record_pod_nodes(record, "pods", pods)
     pods = exclude_replaced_pods(pods)
     assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     if {pod.spec.node_name for pod in pods} >= {node.name for node in cluster.nodes}:
         # No two operators share a node, so on a single node the second one stays Pending.
         pods = [pod for pod in pods if pod.spec.node_name]
@@ -230,6 +235,7 @@ def test_hubble_relay_runs(kube: ApiClient, record: Record) -> None:
     record_pod_nodes(record, "pods", pods)
     pods = exclude_replaced_pods(pods)
     assert pods, f"Hubble relay: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     assert_pods_ready(pods, "Hubble relay")
     record("observed", describe_ready_pods(pods, "Hubble relay"))
 
@@ -256,6 +262,7 @@ def test_one_cilium_agent_runs_on_each_node(
     record_pod_nodes(record, "pods", pods)
     pods = exclude_replaced_pods(pods)
     assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     check_softly(assert_one_ready_pod_per_node, pods, "Cilium agent", cluster.nodes)
     assert_pods_on_inventory_nodes(pods, "Cilium agent", cluster)
     record("observed", describe_ready_pods(pods, "Cilium agent"))
@@ -282,6 +289,7 @@ def test_one_kube_proxy_runs_on_each_node(
     pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
     record_pod_nodes(record, "pods", pods)
     assert pods, f"kube-proxy: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     check_softly(assert_one_ready_pod_per_node, pods, "kube-proxy", cluster.nodes)
     assert_pods_on_inventory_nodes(pods, "kube-proxy", cluster)
     record("observed", describe_ready_pods(pods, "kube-proxy"))

@@ -39,10 +39,13 @@ from rke2_acceptance.components.cilium.release import (
     summarize_cilium_installation,
 )
 from rke2_acceptance.components.cilium.status import check_cilium_status, summarize_cilium_status
+from rke2_acceptance.components.pods.crashes import watch_pods
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
     CILIUM_OPERATOR,
+    KUBE_PROXY,
     check_one_ready_pod_per_node,
+    select_pods,
 )
 
 from ..helpers import (
@@ -69,6 +72,7 @@ from ..helpers import (
     soft_checks,
     softly,
     summarize_bastion,
+    watch_for_crashes,
 )
 from ..sentences import describe_cilium_status
 
@@ -166,6 +170,8 @@ def test_nothing_but_kube_proxy_came_before_cilium(
     state = evidence if cilium else "Cilium is not installed"
     record("observed", f"None of the DaemonSets belongs to another CNI. {state}.")
     record_warnings(record, list_possible_cni_warnings(all_daemonsets))
+    if not cilium:
+        watch_pods(select_pods(pod_list, KUBE_PROXY))
     check_softly(check_no_other_cni, all_daemonsets)
     check_softly(
         check_network_before_cilium, cilium, pod_list, cluster, current_verdicts, statement
@@ -189,6 +195,7 @@ def test_cilium_status_is_good(
         record("observed", describe_cilium_status(status))
         require_no_findings(check_cilium_status(status, registered, cluster))
     pod_list = pods.via_api()
+    watch_pods(select_pods(pod_list, CILIUM_AGENT))
     joined = list_joined_nodes(registered, cluster)
     require_no_findings(check_one_ready_pod_per_node(pod_list, CILIUM_AGENT, joined))
 
@@ -214,6 +221,7 @@ def test_an_agent_serves_each_control_plane(
     nodes = {node.metadata.name: node for node in core.list_node().items}
     record_pod_nodes(record, "agents", pods)
     pods = exclude_replaced_pods(pods)
+    watch_for_crashes(pods)
     hint = Diagnose("kubectl -n kube-system describe daemonset cilium")
     with softly(hint=hint, may_be_effect=True, subjects=about_workload("kube-system", "cilium")):
         assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
@@ -250,6 +258,7 @@ def test_the_operator_runs(kube: ApiClient, record: Record) -> None:
     record_pod_nodes(record, "operators", pods)
     pods = exclude_replaced_pods(pods)
     assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     assert_pods_ready(pods, "Cilium operator")
     record("observed", describe_ready_pods(pods, "Cilium operator"))
 

@@ -57,6 +57,7 @@ from ..helpers import (
     retry,
     soft_checks,
     softly,
+    watch_for_crashes,
 )
 from ..sentences import describe_encryption
 
@@ -181,6 +182,7 @@ def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) 
     pods: list[Any] = exclude_replaced_pods(listed)
     record_pod_nodes(record, "pods", pods)
     assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
+    watch_for_crashes(pods)
     components = [pod.metadata.labels.get("component") for pod in pods]
     plugins = [pod for pod in pods if _is_node_plugin(pod)]
     others = [pod for pod in pods if not _is_node_plugin(pod)]

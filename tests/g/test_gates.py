@@ -57,13 +57,15 @@ from ..helpers import (
     Record,
     Statement,
     about_workload,
+    assert_after_crash,
     assert_not_installed_elsewhere,
     check_softly,
     client,
     describe_ready_pods,
     record_pod_states,
-    soft_checks,
+    retry,
     softly,
+    watch_for_crashes,
 )
 from ..sentences import describe_encryption
 
@@ -83,7 +85,7 @@ if TYPE_CHECKING:
 
 
 @gate("G.1", claim="the seven pods of Argo CD are Running and Ready")
-@soft_checks()
+@retry(assert_after_crash, until="the pods of Argo CD stay up")
 def test_the_seven_pods_of_argo_cd_run(
     kube: ApiClient, argocd: ArgoCd, cluster: Cluster, record: Record
 ) -> None:
@@ -113,6 +115,7 @@ def test_the_seven_pods_of_argo_cd_run(
             long_running.append((name, pod))
             components |= {(name, kind) for kind in owners}
 
+    watch_for_crashes([pod for _, pod in long_running])
     if not long_running:
         check_softly(assert_not_installed_elsewhere, argocd)
     # A workload without pods may not exist either, so it cannot be described.

@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 # A node that boots more often than this without a roll is crashing, which must not stay hidden.
 _MAX_UNPLANNED_BOOTS_PER_DAY: Final = 3
 _MAX_BOOT_ID_LENGTH: Final = 40
-# containerd reports this exit status and reason for a container that was gone when it started.
-_LOST_CONTAINER: Final = (255, "Unknown")
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +57,7 @@ class Boots:
         if len(self.noticed) > _MAX_UNPLANNED_BOOTS_PER_DAY:
             return 0
         end = container.last_state.terminated
-        was_lost = end is not None and (end.exit_code, end.reason) == _LOST_CONTAINER
+        was_lost = end is not None and end.was_lost
         if not self.noticed:
             return int(was_lost and not self.has_history)
         latest = max(self.noticed)

@@ -225,6 +225,11 @@ class StateDetails(Struct, frozen=True):
     started_at: Time | None = None
     finished_at: Time | None = None
 
+    @property
+    def was_lost(self) -> bool:
+        """Return whether the container was gone when containerd started, as after a reboot."""
+        return (self.exit_code, self.reason) == (255, "Unknown")
+
     def without_output(self) -> StateDetails:
         """Return a waiting state without what a lifecycle hook has printed in the container."""
         if self.reason not in REASONS_WITH_OUTPUT:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import lru_cache
 from itertools import groupby
@@ -76,6 +76,8 @@ class Container:
             `Completed`. It is empty while the container runs.
         message: The detailed message for `reason`.
         exit_code: The exit code, or None until the container has terminated.
+        started_at: When the running container started, by its node's clock.
+        last_exit: How the container last ended, or None if it never has.
     """
 
     name: str
@@ -84,6 +86,8 @@ class Container:
     reason: str = ""
     message: str = ""
     exit_code: int | None = None
+    started_at: datetime | None = None
+    last_exit: StateDetails | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -321,7 +325,14 @@ def _convert_container(status: ContainerStatus) -> Container:
     """Return the view of one entry of a pod's container statuses."""
     state = _get_state(status)
     return Container(
-        status.name, bool(status.ready), status.image, state.reason, state.message, state.exit_code
+        status.name,
+        bool(status.ready),
+        status.image,
+        state.reason,
+        state.message,
+        state.exit_code,
+        started_at=status.state.running.started_at if status.state.running else None,
+        last_exit=status.state.terminated or status.last_state.terminated,
     )
 
 

@@ -1,0 +1,200 @@
+"""Checks that the containers of a gate's Ready pods have not just crashed.
+
+A container without a readiness probe is Ready for a moment after each restart, so a single poll can
+fall between two crashes. The kubelet stamps a container with its node's clock, so ages are measured
+by that clock. A gate whose containers have never exited with an error sends no request for this.
+"""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.findings import (
+    Diagnose,
+    Finding,
+    PermanentFinding,
+    ProvisionalFinding,
+    require_no_findings,
+)
+from rke2_acceptance.cluster.queries.host.clocks import Skew, build_clock_request, parse_skew
+from rke2_acceptance.cluster.queries.identities import identify_pod
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
+from rke2_acceptance.cluster.queries.kube.pods import Pod, parse_pod
+from rke2_acceptance.cluster.queries.query import Observer, Query, query
+from rke2_acceptance.cluster.queries.requests import KubeGet
+from rke2_acceptance.cluster.queries.subjects import Kind, Subject
+from rke2_acceptance.common.messages.text import format_count, sanitize
+from rke2_acceptance.components.pods.system_components import check_pods_ready
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.cluster.queries.findings import Findings
+    from rke2_acceptance.cluster.queries.kube.pods import Container
+
+# This outlasts the 30 s after which many programs give up on a connection and exit.
+_MIN_UPTIME: Final = timedelta(seconds=45)
+_EXPECTED: Final = f"expected to keep running for {_MIN_UPTIME.seconds} s"
+_MAX_NAME_LENGTH: Final = 253
+_CURRENT_WATCH: ContextVar[CrashWatch] = ContextVar("crash_watch")
+
+
+def watch_pods(pods: Sequence[Pod]) -> None:
+    """Add the pods to the `CrashWatch` of the running attempt."""
+    _CURRENT_WATCH.get().add(pods)
+
+
+class _CrashedPods(Observer):
+    """Queries of the pods that have crashed before, and of their nodes' clocks."""
+
+    @query
+    def current(self, pods: Sequence[Pod]) -> Query[list[tuple[Pod, datetime]]]:
+        """Return each pod's current state, or its last one if it is gone, and the read's time."""
+        limit = self.cluster.limits.kubectl
+        results = yield [
+            KubeGet(f"{PodObject.path_in(pod.namespace)}/{pod.name}", limit) for pod in pods
+        ]
+        return [
+            (objects.parse_response_or_none(result, parse_pod) or pod, result.at)
+            for pod, result in zip(pods, results, strict=True)
+        ]
+
+    @query
+    def clock_skews(self, pods: Sequence[Pod]) -> Query[dict[str, Skew | None]]:
+        """Return the skew of each of the pods' nodes that the inventory lists."""
+        names = {pod.node for pod in pods} & {node.name for node in self.cluster.nodes}
+        results = yield {name: build_clock_request(self.cluster, name) for name in sorted(names)}
+        return {name: parse_skew(result) for name, result in results.items()}
+
+
+@dataclass(frozen=True, slots=True)
+class _WatchedContainer:
+    """A container's restart count when the watch began, and the time of that read."""
+
+    restarts: int
+    since: datetime
+
+
+class CrashWatch:
+    """Follows, across a gate's polls, the containers that have just restarted after an error."""
+
+    def __init__(self, observer: Observer, was_disrupted: Callable[[str, datetime], bool]) -> None:
+        """Create the watch of one gate.
+
+        Args:
+            observer: Any observer of the cluster.
+            was_disrupted: Returns whether a drill affected a node at a time of the workstation.
+        """
+        self._queries = observer.observer_for(_CrashedPods)
+        self._was_disrupted = was_disrupted
+        self._watched: dict[tuple[str, str], _WatchedContainer] = {}
+        self._pods: list[Pod] = []
+
+    @contextmanager
+    def attempt(self) -> Iterator[None]:
+        """Surround one attempt of a test. If it passes, check the pods that it has added."""
+        self._pods = []
+        token = _CURRENT_WATCH.set(self)
+        try:
+            yield
+        finally:
+            _CURRENT_WATCH.reset(token)
+        require_no_findings(self._check_uptime(self._pods))
+
+    def add(self, pods: Sequence[Pod]) -> None:
+        """Add pods to this attempt, and fail if a watched container has exited again."""
+        self._pods += pods
+        require_no_findings(self._check_no_further_exit(pods))
+
+    def _check_no_further_exit(self, pods: Iterable[Pod]) -> Findings:
+        """Return a permanent finding for each watched container that has exited again."""
+        return tuple(
+            PermanentFinding(_build_finding(pod, container, "has exited again"))
+            for pod in pods
+            for container in pod.containers
+            if (watched := self._watched.get((pod.uid, container.name)))
+            and (container.reason or _count_restarts(pod, container) > watched.restarts)
+        )
+
+    def _check_uptime(self, pods: Iterable[Pod]) -> Findings:
+        """Return a provisional finding for each container that has just restarted, and watch it."""
+        crashed = [pod for pod in pods if _list_crashed_containers(pod)]
+        if not crashed:
+            return ()
+        skews = self._queries.clock_skews(crashed)
+        findings: Findings = ()
+        # The gate's list may be from the start of its phase, which says nothing about the present.
+        for pod, read_at in self._queries.current.refresh(crashed):
+            # A node whose clock cannot be read is taken to have the workstation's time.
+            skew = skews.get(pod.node) or Skew(0.0, 0.0)
+            findings += (
+                self._check_no_further_exit([pod])
+                or check_pods_ready([pod], "a pod")
+                or tuple(self._check_pod(pod, read_at, skew))
+            )
+        return findings
+
+    def _check_pod(self, pod: Pod, read_at: datetime, skew: Skew) -> Iterator[Finding]:
+        """Yield a finding for each container that has not run long enough since it crashed."""
+        ahead = timedelta(seconds=skew.ahead)
+        for container in _list_crashed_containers(pod):
+            if container.started_at and read_at + ahead - container.started_at >= _MIN_UPTIME:
+                continue
+            exited_at = container.last_exit and container.last_exit.finished_at
+            if exited_at and self._was_disrupted(pod.node, exited_at - ahead):
+                continue
+            first_read = _WatchedContainer(_count_restarts(pod, container), read_at)
+            watched = self._watched.setdefault((pod.uid, container.name), first_read)
+            # This ends the wait even if the start lies in the future, because a clock was set back.
+            if read_at - watched.since < _MIN_UPTIME:
+                yield ProvisionalFinding(_build_finding(pod, container, "has just restarted"))
+
+
+def _list_crashed_containers(pod: Pod) -> list[Container]:
+    """Return the long-lived containers that run again after they last exited with an error."""
+    if pod.restart_policy != "Always" or "Job" in pod.owners:
+        return []
+    # A container that was lost in a reboot, or with its runtime, did not exit by itself.
+    return [
+        container
+        for container in pod.containers
+        if container.started_at
+        and container.last_exit
+        and container.last_exit.exit_code
+        and not container.last_exit.was_lost
+    ]
+
+
+def _count_restarts(pod: Pod, container: Container) -> int:
+    """Return the container's restart count."""
+    return dict(pod.restart_counts)[container.name]
+
+
+def _build_finding(pod: Pod, container: Container, event: str) -> Finding:
+    """Return the finding that a container does not stay up."""
+    name = sanitize(container.name, _MAX_NAME_LENGTH)
+    pod_name = sanitize(pod.name, _MAX_NAME_LENGTH)
+    namespace = sanitize(pod.namespace, _MAX_NAME_LENGTH)
+    node = sanitize(pod.node, _MAX_NAME_LENGTH)
+    detail = f"pod `{pod_name}` has {format_count(pod.restarts, 'restart')}"
+    if end := container.last_exit:
+        reason = sanitize(end.reason or "Error", _MAX_NAME_LENGTH)
+        detail += f", and {name} last exited with status {end.exit_code} ({reason})"
+    # The plain log of a container that does not run is already that of its last attempt.
+    previous = "" if container.reason else " --previous"
+    return Finding(
+        f"container {name} on {node} {event}",
+        where=node,
+        expected=_EXPECTED,
+        details=[detail],
+        hint=Diagnose(f"kubectl -n {namespace} logs {pod_name} -c {name}{previous}"),
+        identity=[f"container {container.name} of {identify_pod(pod)} does not stay up"],
+        may_be_effect=True,
+        subjects=[Subject(Kind.POD, str(pod))],
+    )

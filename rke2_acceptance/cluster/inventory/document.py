@@ -54,6 +54,7 @@ _ANCHOR_MESSAGE = (
     "put a pattern that starts with `*` in quotes"
 )
 _COMMENT_OR_QUOTED = re.compile(r"""#.*|"[^"]*"|'[^']*'""")
+_LINES_TO_SEARCH = 3
 _TYPOGRAPHIC_QUOTES = tuple("\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb")
 _TYPOGRAPHIC_DASHES = tuple("\u2010\u2011\u2012\u2013\u2014\u2212")
 # The mark of UTF-32 comes first, because it begins with that of UTF-16.
@@ -388,6 +389,19 @@ def locate_odd_character(text: str) -> str:
     for number, line in enumerate(text.split("\n"), start=1):
         if line.isascii():
             continue
+        if odd := _describe_odd_character(_COMMENT_OR_QUOTED.sub("", line), f" in line {number}"):
+            return odd
+    return ""
+
+
+def describe_character_near(text: str, line_number: int) -> str:
+    """Describe a tab or an odd character that may have broken this line, without quoting text."""
+    numbered = enumerate(text.split("\n")[:line_number], start=1)
+    lines = [(number, line) for number, line in numbered if line.partition("#")[0].strip(" \r")]
+    # A parser may notice the damage only in a later line.
+    for number, line in reversed(lines[-_LINES_TO_SEARCH:]):
+        if re.match(r"[ -]*\t", line):
+            return f"; found a tab in line {number}: indent with spaces"
         if odd := _describe_odd_character(_COMMENT_OR_QUOTED.sub("", line), f" in line {number}"):
             return odd
     return ""

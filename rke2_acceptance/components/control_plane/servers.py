@@ -6,18 +6,24 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
+from rke2_acceptance.cluster.queries.kube import objects
+from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query, run_queries
+from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.components.control_plane.health import check_own_api_ready
-from rke2_acceptance.components.control_plane.kubelet_status import KubeletStatus
+from rke2_acceptance.components.control_plane.kubelet_status import (
+    KubeletStatus,
+    read_api_on_server,
+)
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.drills.node_return import API_SERVER, ETCD, RKE2, NodeState
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.findings import Findings
@@ -35,13 +41,20 @@ class Servers(Observer):
     def states(self, agents: Sequence[Node] = ()) -> dict[Node, NodeState]:
         """Return the same, together with each node's Node object, CNI agent and kube-proxy."""
         states = self.service_states(agents)
-        ready = (node for node in states if API_SERVER in states[node].healthy_parts)
-        server = next(ready, self.cluster.api_servers[0])
+        server = self._choose_api_server(states)
         kubelets = self.observer_for(KubeletStatus)
         nodes = (*self.cluster.control_planes, *agents)
         queries = {node.name: kubelets.for_node.subquery(node, server) for node in nodes}
         reported = run_queries(self.client, queries)
         return {node: NodeState({**states[node].parts, **reported[node.name]}) for node in states}
+
+    @query
+    def cordoned_nodes(self) -> Query[frozenset[str] | Unknown]:
+        """Return the names of the nodes that are cordoned."""
+        states = yield self.service_states.subquery(())
+        server = self._choose_api_server(states)
+        names: frozenset[str] | Unknown = yield or_unknown(self._query_cordoned(server))
+        return names
 
     @query
     def votes(self) -> Query[dict[str, bool]]:
@@ -56,6 +69,18 @@ class Servers(Observer):
             for member in members
             if not member.is_learner
         }
+
+    def _choose_api_server(self, states: Mapping[Node, NodeState]) -> Node:
+        """Return a server whose API is ready, or else the first one."""
+        ready = (node for node in states if API_SERVER in states[node].healthy_parts)
+        return next(ready, self.cluster.api_servers[0])
+
+    def _query_cordoned(self, server: Node) -> Query[frozenset[str]]:
+        """Ask one server's API for the cordoned nodes only, because a cluster may have many."""
+        path = f"{RegisteredNode.path}?fieldSelector=spec.unschedulable%3Dtrue"
+        request = KubeGet(path, self.cluster.limits.kubectl)
+        result = yield read_api_on_server(self.cluster, server, request)
+        return objects.parse_response(result, parse_nodes).names
 
     def _query_services(self, node: Node) -> Query[NodeState]:
         """Query all services of one node at once."""

@@ -75,12 +75,14 @@ def list_matching_objects(
                 raise bad_request_error(f"field label not supported: {name}")
             only = '", "'.join(_COMMON_SELECTABLE_FIELDS)
             raise bad_request_error(f'"{name}" is not a known field selector: only "{only}"')
-        items = [
-            item
-            for item in items
-            if (str(get_nested_field(item, name) or "") == term["value"]) is equal
-        ]
+        items = [item for item in items if (_format_field(item, name) == term["value"]) is equal]
     return items
+
+
+def _format_field(item: KubeObject, name: str) -> str:
+    """Return a field's value as a field selector spells it."""
+    value = get_nested_field(item, name)
+    return str(bool(value)).lower() if name == "spec.unschedulable" else str(value or "")
 
 
 def get_nested_field(value: Any, dotted_path: str) -> Any:

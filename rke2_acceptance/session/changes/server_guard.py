@@ -64,6 +64,7 @@ def plan_server_reads(cluster: Cluster, client: PlanningClient, nodes: Sequence[
     client.clear_cache()
     Servers(cluster, client).states()
     Servers(cluster, client).votes()
+    Servers(cluster, client).cordoned_nodes()
     client.add_note("after each test, these reads repeat until the servers have returned")
     with client.grouping("one of your own commands would take a node down"):
         Servers(cluster, client).states([node for node in nodes if node in cluster.workers])
@@ -113,6 +114,8 @@ class ServerGuard:
     _stopped_earlier: set[Node] = field(default_factory=set)
     _absent: Baseline = field(default_factory=dict)
     _old_boot_ids: dict[Node, str] = field(default_factory=dict)
+    _boot_ids_before_power_off: dict[Node, str] = field(default_factory=dict)
+    _cordoned_before: frozenset[str] | Unknown | None = None
 
     def take_over(self, previous: ServerGuard) -> None:
         """Follow the nodes that the run's previous drill has left stopped or without a quorum.
@@ -132,6 +135,7 @@ class ServerGuard:
         self._taken_down = set()
         self._refused = set()
         self._old_boot_ids = {}
+        self._boot_ids_before_power_off = {}
         self._started = set()
         self._unhealthy = {}
         # An agent that has returned is not read again for each of the drill's other hosts.
@@ -139,6 +143,7 @@ class ServerGuard:
             self._healthy.pop(agent, None)
         self._add_to_baseline(self.cluster.control_planes)
         self._votes = Servers(self.cluster, self.client).votes()
+        self._cordoned_before = Servers(self.cluster, self.client).cordoned_nodes()
 
     def _expect_lost_nodes(self) -> None:
         """Await what an earlier attempt has lost, even if its repeat finds nothing left to do."""
@@ -303,8 +308,10 @@ class ServerGuard:
 
     def _record_effect(self, node: Node, effect: CommandEffect) -> None:
         """Record whether the node is now meant to stay stopped, and whether it will reboot."""
-        is_agent = node in self.cluster.workers
-        if effect in _LASTING_STOPS or (is_agent and effect is CommandEffect.POWER_OFF):
+        powers_off_agent = node in self.cluster.workers and effect is CommandEffect.POWER_OFF
+        if powers_off_agent and not isinstance(boot_id := self._read_boot_id(node), Unknown):
+            self._boot_ids_before_power_off[node] = boot_id
+        if effect in _LASTING_STOPS or powers_off_agent:
             self._stopped.add(node)
             self._started.discard(node)
             return
@@ -332,7 +339,7 @@ class ServerGuard:
                 self._expect(other, self.awaited.get(other.name, frozenset()))
 
     def wait_for_servers(self, on_wait: OnWait) -> None:
-        """Wait for the nodes that were healthy, and warn about those that stay stopped.
+        """Wait for the nodes that were healthy, and warn about those left stopped or cordoned.
 
         Raises:
             CheckFailedError: A node has not returned in time.
@@ -374,6 +381,7 @@ class ServerGuard:
             if delay := get_pod_status_delay(limits, self._healthy, restarted):
                 time.sleep(delay)
                 wait()
+            warnings += [*self._list_pending_power_offs(), *self._list_new_cordons()]
         finally:
             self.warnings += warnings
             self._log_awaited({node: self._list_awaited_parts(node) for node in self._healthy})
@@ -389,6 +397,29 @@ class ServerGuard:
             f"{node.name} has not rebooted, although the drill sent a command that may reboot it"
             for node, boot_id in self._old_boot_ids.items()
             if self._read_boot_id(node) == boot_id
+        ]
+
+    def _list_pending_power_offs(self) -> list[str]:
+        """Describe each agent that still runs, because its power-off may be scheduled for later."""
+        return [
+            f"{node.name} still runs, although the drill sent a command that may power it off"
+            for node, boot_id in self._boot_ids_before_power_off.items()
+            if node not in self._absent and self._read_boot_id(node) == boot_id
+        ]
+
+    def _list_new_cordons(self) -> list[str]:
+        """Describe each node that was schedulable before the test, and is cordoned now."""
+        before = self._cordoned_before
+        if not isinstance(before, frozenset):
+            return []
+        cordoned = Servers(self.cluster, self.client).cordoned_nodes()
+        if isinstance(cordoned, Unknown):
+            return []
+        return [
+            f"{node.name} is left cordoned; unless that is intended, run "
+            f"`kubectl uncordon {node.name}`"
+            for node in self.cluster.nodes
+            if node.name in cordoned and node.name not in before
         ]
 
     def _check_servers(self, warnings: list[str]) -> str:

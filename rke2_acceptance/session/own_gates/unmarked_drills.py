@@ -5,6 +5,7 @@ This is a guard against mistakes. It reads only the text of commands, as the gua
 
 from __future__ import annotations
 
+import re
 import threading
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
@@ -15,6 +16,7 @@ from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.drills.disruptive_commands import (
     STOPPING_EFFECTS,
+    CommandEffect,
     list_effects,
     list_root_effects,
 )
@@ -29,6 +31,19 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _ADD_MARKER: Final = "add @pytest.mark.drill to the test"
+_DRY_RUN: Final = re.compile(r"--dry-run=(client|server)")
+
+
+def _drains_node(request: Request) -> bool:
+    """Return whether a test's command drains or cordons a node, from whichever host."""
+    if not (isinstance(request, HostCommand) and request.is_from_test):
+        return False
+    stdin = (request.stdin or b"").decode(errors="replace")
+    if _DRY_RUN.search(request.command + stdin):
+        return False
+    # Only a drain has an effect of its own, and a cordon is written in the same way.
+    command, stdin = (text.replace(" cordon ", " drain ") for text in (request.command, stdin))
+    return CommandEffect.DRAIN in list_effects(command, stdin=stdin)
 
 
 @dataclass
@@ -48,6 +63,9 @@ class UnmarkedDrillGuard:
 
     def check_requests(self, requests: Sequence[Request]) -> None:
         """Make the test a drill, or else end it, if one of the requests takes a node down."""
+        if any(map(_drains_node, requests)):
+            # Refusing the command would change the verdict of a test that has passed until now.
+            self._add_note(f"sent `kubectl drain` or `cordon`, but is not a drill; {_ADD_MARKER}")
         hosts = [
             request.host
             for request in requests

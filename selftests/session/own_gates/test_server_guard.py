@@ -30,10 +30,14 @@ class FakeServers:
         self.down = set()
         self.unreachable = set()
         self.deleted = set()
+        self.cordoned = frozenset()
         self.boot_id = "old"
 
     def states(self, agents):
         return {node: self._get_state(node) for node in (FIRST, SECOND, THIRD, *agents)}
+
+    def cordoned_nodes(self):
+        return self.cordoned
 
     def votes(self):
         return {node.name: self._is_voting(node) for node in (FIRST, SECOND, THIRD)}
@@ -180,6 +184,33 @@ def test_a_server_that_is_about_to_reboot_has_not_returned_yet(servers):
     guard.wait_for_servers(lambda *_: setattr(servers, "boot_id", "new"))
     assert servers.boot_id == "new"
     assert guard.warnings == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "warns"),
+    [
+        (frozenset(), frozenset({AGENT.name}), True),
+        (frozenset(), frozenset(), False),
+        (frozenset({AGENT.name}), frozenset({AGENT.name}), False),
+        (Unknown("no API"), frozenset({AGENT.name}), False),
+        (frozenset(), Unknown("no API"), False),
+    ],
+)
+def test_only_a_node_that_was_cordoned_during_the_test_warns(servers, before, after, warns):
+    servers.cordoned = before
+    servers.guard.measure_before_test()
+    servers.cordoned = after
+    servers.guard.wait_for_servers(Mock())
+    assert (f"`kubectl uncordon {AGENT.name}`" in "".join(servers.guard.warnings)) is warns
+
+
+@pytest.mark.parametrize(("boot_id", "warns"), [("old", True), ("new", False)])
+def test_an_agent_whose_power_off_is_still_to_come_warns(servers, boot_id, warns):
+    servers.guard.measure_before_test()
+    servers.send(AGENT, "POWER_OFF")
+    servers.boot_id = boot_id
+    servers.guard.wait_for_servers(Mock())
+    assert ("may power it off" in "".join(servers.guard.warnings)) is warns
 
 
 @pytest.mark.parametrize("effect", ["STOP", "KILLALL", "POWER_OFF"])

@@ -18,11 +18,11 @@ from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.restore import OPEN_RESTORE, RESTORE_ID
 from rke2_acceptance.records.applylog.state import checkpoint
-from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import advice, console, run_summary
 from rke2_acceptance.records.report.pages.render import RunHistory, render_log_page
+from rke2_acceptance.records.report.standing import compute_standing
 from selftests.advice.commands import Command, commands_in
 from selftests.advice.simulation import ALL_WORKERS, Session, World
 
@@ -50,7 +50,7 @@ class StateMachine:
         return self.world.ledger.log
 
     def get_advice(self):
-        return advice.get_advice(list_gate_statuses(self.log), self.log)
+        return compute_standing(self.log).next_step
 
     def run(self, arguments, outcomes=None):
         """Run a command of the operator's own choice, which the suite may refuse."""
@@ -176,7 +176,7 @@ class StateMachine:
         past = RunHistory([], {}, None)
         page = render_log_page("lab", self.log, past, at=ledger.now, head=ledger.lines[-1].head)
         page = html.unescape(re.sub(r"<[^>]*>", "", page))
-        summary = run_summary.format_done_summary(compute_done_progress(self.log))
+        summary = compute_standing(self.log).format_summary()
         assert summary in done, "`log dod` counts other rows"
         assert summary in page, "the page counts other rows"
         is_complete = "\ncomplete: " in done

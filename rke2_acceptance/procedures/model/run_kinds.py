@@ -43,6 +43,8 @@ class RunKind:
             `--format=json` prints.
         write_report: A function that takes the log's directory, the run's id, the log and the run's
             page. It writes a report that several runs share, and returns its path.
+        list_open_items: A function that takes the log, and yields an `OpenItem` for everything
+            that runs of this kind have left open.
         template: A template whose macro `section(record)` presents a record in the report. It
             gets every record, because a roll's gate may have the same facts, and skips the others.
         hidden_facts: The facts that the evidence leaves out, because that template presents them.
@@ -65,6 +67,7 @@ class RunKind:
     build_cards: str | None = None
     extend_json: str | None = None
     write_report: str | None = None
+    list_open_items: str | None = None
     template: str | None = None
     hidden_facts: tuple[str, ...] = ()
     findings_name_subject: bool = False
@@ -158,8 +161,17 @@ RUN_KINDS: Final = (
         extend_json="records.monitoring.restore:add_restore",
         write_report="records.report.pages.render:write_restore_report",
         hidden_facts=("commands", "drill_step", "headline", "progress", "rows"),
+        list_open_items="records.report.restore:list_open_items",
     ),
 )
+ALL_RUN_KINDS: Final = (
+    *RUN_KINDS,
+    RunKind(
+        "health", "health", {}, list_open_items="records.report.health.open_checks:list_open_items"
+    ),
+    RunKind("roll", "a roll", {}, list_open_items="records.report.rolls:list_open_items"),
+)
+"""Also health and rolls, which select their tests themselves and only report what is open."""
 
 
 def list_selected_kinds(markexpr: str) -> list[RunKind]:

@@ -25,42 +25,32 @@ from rke2_acceptance.records.applylog.describe import (
     get_phase_name,
 )
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.holder import find_logged_difference
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import history
 from rke2_acceptance.records.applylog.state.done_progress import (
     CriterionState,
-    compute_done_progress,
-)
-from rke2_acceptance.records.applylog.state.gate_status import (
-    GateStatus,
-    list_gate_statuses,
 )
 from rke2_acceptance.records.applylog.state.history import parse_gate_record
 from rke2_acceptance.records.applylog.state.logged_cluster import LoggedCluster
-from rke2_acceptance.records.report import layout, run_summary
+from rke2_acceptance.records.report import layout
 from rke2_acceptance.records.report.advice import (
-    get_advice,
-    get_drill_advice,
-    get_last_target_options,
     make_command_formatter,
 )
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
-from rke2_acceptance.records.report.drill_advice import describe_leftover, list_due_undos
+from rke2_acceptance.records.report.drill_advice import list_due_undos
+from rke2_acceptance.records.report.health.open_checks import split_checks_by_cluster
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.left_out import (
     format_left_out_lines,
     list_left_out_warnings,
 )
 from rke2_acceptance.records.report.remaining import (
-    describe_completion,
     format_phase_progress,
     format_remaining_steps,
 )
 from rke2_acceptance.records.report.restore_summary import format_status_line
-from rke2_acceptance.records.report.rolls import build_roll_status_cards, format_roll_lines
-from rke2_acceptance.records.report.run_summary import split_checks_by_cluster
-from rke2_acceptance.records.report.unfinished import describe_unfinished_work
+from rke2_acceptance.records.report.rolls import format_roll_state
+from rke2_acceptance.records.report.standing import Standing, compute_standing
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence
@@ -71,6 +61,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.anchors import Verification
     from rke2_acceptance.records.applylog.record import GateRecord, LogLine
     from rke2_acceptance.records.applylog.state.done_progress import GateEvidence
+    from rke2_acceptance.records.applylog.state.gate_status import (
+        GateStatus,
+    )
     from rke2_acceptance.records.applylog.state.history import LoggedRun
     from rke2_acceptance.records.applylog.state.log_state import LogState
     from rke2_acceptance.records.applylog.state.rolls import LoggedRoll
@@ -86,7 +79,7 @@ _UNMEETABLE_LABELS: Final[dict[CriterionKind, str]] = {
     kind: kind.value for kind in CriterionKind if kind is not CriterionKind.GATES
 }
 _MISSING_END_REASON: Final = "it was killed, or the disk was full"
-_MAX_LEADING_FAILURES: Final = 10  # The list at the end has all of them.
+_MAX_LEADING_FAILURES: Final = 10
 _MIN_ROWS_FOR_FOOTNOTE: Final = 3
 """A note that this many rows share is printed once, as a footnote below the table."""
 
@@ -110,53 +103,48 @@ def format_status_lines(
         live_runs: The ids of the runs that are alive.
         heading: The lines that name the cluster. Only open problems come before them.
     """
-    statuses = list_gate_statuses(log)
+    standing = compute_standing(log)
     if log.open_restore and not show_all:
         # Earlier results are about the data that is being replaced, and their repairs are unsafe.
         yield "a restore is open, as far as this log knows"
         yield from heading
-        yield from _describe_done_date(log)
-        yield from _format_runbook_advice(log, statuses, disk_full=disk_full)
+        yield from _describe_done_date(standing)
+        yield from _format_next_step(log, standing, disk_full=disk_full)
         return
-    cards = run_summary.build_status_cards(log, statuses)
-    for card in cards:
+    for card in standing.cards:
         # The runbook has one next step, at the end. A check is not part of it and keeps its own.
         if card.records[0].key not in log.checks and not card.records[0].roll_id:
             card.follow_up = {}
-    yield from layout.format_cards(cards, show_all=show_all, max_cards=1, max_lines=18)
+    yield from layout.format_cards(standing.cards, show_all=show_all, max_cards=1, max_lines=18)
     if disk_full:
         yield "the apply log's disk is full: nothing can be recorded"
     yield from _describe_runs(log, live_runs)
+    for item in standing.open_items:
+        # The others have a card above, or their own lines before the next step.
+        if not (item.records or item.advice):
+            yield from layout.wrap_text("open: ", item.text)
     yield from heading
-    if difference := find_logged_difference(log.lines):
-        yield from layout.wrap_text("warning: ", difference[0])
-    yield from _describe_done_date(log)
+    yield from _describe_done_date(standing)
     yield from _describe_replaced_checks(log)
     yield from _describe_ended_restore(log)
-    rolls = log.rolls.list_opened()[-1:]
-    has_open_roll = log.rolls.find_open() is not None
-    if not log.has_only_rolls:
-        # No gate of the runbook can run on a cluster that has no inventory.
-        if show_all or not (log.cluster.is_discovered or log.has_unknown_runbook):
-            yield from _format_runbook_progress(log, statuses, now, show_all=show_all)
-        # While a roll is open, the next step is the roll's, unless a drill needs attention.
-        if not has_open_roll or get_drill_advice(log):
-            # An open problem must not scroll off the screen.
-            is_brief = bool(cards) and not show_all
-            yield from _format_runbook_advice(log, statuses, disk_full=disk_full, is_brief=is_brief)
-    for logged, roll in rolls:
+    # No gate of the runbook can run on a cluster that has no inventory.
+    can_run_gates = not (log.cluster.is_discovered or log.has_unknown_runbook)
+    if not log.has_only_rolls and (show_all or can_run_gates):
+        yield from _format_runbook_progress(log, standing.statuses, now, show_all=show_all)
+    for logged, roll in log.rolls.list_opened()[-1:]:
         if show_all:
             yield from _format_roll_table(logged, roll)
-        if has_open_roll:
+        if roll.is_open:
             yield f"as far as this log knows; `{roll.kind.command} status` asks the cluster"
-        yield from format_roll_lines(roll, now, get_last_target_options(log))
-    if log.has_only_rolls and not rolls:
-        yield "no upgrade or maintenance has been opened, as far as this log knows"
+        yield from format_roll_state(roll, now)
+    # An open problem must not scroll off the screen.
+    is_brief = bool(standing.cards) and not show_all
+    yield from _format_next_step(log, standing, disk_full=disk_full, is_brief=is_brief)
 
 
-def _describe_done_date(log: LogState) -> Iterator[str]:
+def _describe_done_date(standing: Standing) -> Iterator[str]:
     """Yield when the Definition of Done was first met, if it ever was."""
-    if first_met_at := compute_done_progress(log).first_met_at:
+    if first_met_at := standing.progress.first_met_at:
         yield f"the Definition of Done was first met on {first_met_at:%Y-%m-%d %H:%M}Z"
 
 
@@ -213,15 +201,15 @@ def _list_left_out_of_chosen_phases(graph: TaskGraph) -> set[str]:
     }
 
 
-def _format_runbook_advice(
-    log: LogState, statuses: Sequence[GateStatus], *, disk_full: bool, is_brief: bool = False
+def _format_next_step(
+    log: LogState, standing: Standing, *, disk_full: bool, is_brief: bool = False
 ) -> Iterator[str]:
-    """Yield the steps of the runbook that remain and the next one, or that nothing is due."""
-    advice = get_advice(statuses, log)
+    """Yield the steps that remain and the next one, or that nothing is due."""
+    advice = standing.next_step
     if advice is None:
-        yield describe_completion(log, run_summary.build_status_cards(log, statuses))
+        yield standing.format_closing_line()
         return
-    yield from format_remaining_steps(advice, statuses, log, is_brief=is_brief)
+    yield from format_remaining_steps(advice, standing.statuses, log, is_brief=is_brief)
     if impact := describe_impact([*advice.preparation, advice.step]):
         yield from layout.wrap_text("impact: ", f"the command below {impact}")
     for index, line in enumerate([*advice.preparation, *advice.instructions]):
@@ -230,7 +218,7 @@ def _format_runbook_advice(
 
 
 def _describe_runs(log: LogState, live_runs: Container[str]) -> Iterator[str]:
-    """Yield lines about running drills, an unfinished last run and leftover locks."""
+    """Yield lines about running drills and an unfinished last run."""
     yield from map(str, log.undo_tracker.running_drills)
     for run in history.group_by_run(log.lines)[-1:]:
         if run.start and not run.end and not log.undo_tracker.running_drills:
@@ -240,8 +228,6 @@ def _describe_runs(log: LogState, live_runs: Container[str]) -> Iterator[str]:
                 else f"did not finish: {_MISSING_END_REASON}"
             )
             yield f"the last run, {to_single_line(run.id)}, {state}"
-    if leftover := log.undo_tracker.leftover_locks:
-        yield f"{leftover.gate} was not finished: {describe_leftover(leftover)}"
 
 
 def _describe_replaced_checks(log: LogState) -> Iterator[str]:
@@ -293,14 +279,12 @@ def format_done_lines(log: LogState) -> Iterator[str]:
 
     What fails now comes first, because many gates have no row. An unmet row is marked in capitals.
     """
-    progress = compute_done_progress(log)
-    problems = [*map(str, progress.failing), *describe_unfinished_work(log)]
-    roll_checks = [record for card in build_roll_status_cards(log) for record in card.records]
-    if checks := [*run_summary.list_failing_checks(log), *roll_checks]:
-        names = format_first_names(list(dict.fromkeys(check.gate for check in checks)), 5)
-        problems.append(f"These checks did not pass: {names}.")
-    for problem in problems[:_MAX_LEADING_FAILURES]:
-        yield from layout.wrap_text("OPEN NOW    ", problem)
+    standing = compute_standing(log)
+    progress = standing.progress
+    # A long list of failing gates is cut, because the list at the end has all of them.
+    for index, open_item in enumerate(standing.open_items):
+        if index < _MAX_LEADING_FAILURES or not open_item.records:
+            yield from layout.wrap_text("OPEN NOW    ", open_item.text)
     left_out: dict[str, list[str]] = {}
     for item in progress.items:
         if item.left_out_reason:
@@ -320,17 +304,17 @@ def format_done_lines(log: LogState) -> Iterator[str]:
         yield from layout.wrap_text("left out    ", f"{reason}:")
         yield from _wrap_indented("; ".join(claims), " " * 14)
     yield ""
-    yield run_summary.format_done_summary(progress)
+    yield standing.format_summary()
     if progress.complete:
-        label = "see OPEN NOW above" if problems else "complete"
-        yield f"{label}: every gate has a dated PASS, or an ATTESTED or DEFERRED where that is due"
+        evidence = "every gate has a dated PASS, or an ATTESTED or DEFERRED where that is due"
+        yield f"{standing.done_label}: {evidence}"
         for item in progress.items:
             if item.state is CriterionState.DEFERRED:
                 yield f"deferred, so not proved yet: {item.criterion.claim}"
             elif item.state in {CriterionState.GAP, CriterionState.DOCUMENTED}:
                 yield f"not counted, because no gate tests it: {item.criterion.claim}"
         return
-    yield f"NOT complete: {len(progress.unsatisfied)} open"
+    yield standing.done_label
     for title, proofs in _group_by_phase(progress.unsatisfied):
         for text in _format_missing_evidence(proofs):
             yield from _wrap_indented(f"{title}: {text}", "  ")

@@ -11,12 +11,10 @@ from rke2_acceptance.records.applylog.chain import LOG_FILE
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.state import history
-from rke2_acceptance.records.applylog.state.done_progress import compute_done_progress
 from rke2_acceptance.records.applylog.state.drills import find_running_drills
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogReader, LogState
 from rke2_acceptance.records.report.advice import parse_target_options
-from rke2_acceptance.records.report.run_summary import build_status_cards
+from rke2_acceptance.records.report.standing import compute_standing
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -78,8 +76,6 @@ def format_overview(logs: Mapping[str, LogState | None]) -> Iterator[str]:
         last_time = _get_last_time(log)
         when = f"{last_time[:16].replace('T', ' ')}Z" if last_time else "-"
         state, headline = _describe_state(log)
-        if log and (first_met_at := compute_done_progress(log).first_met_at):
-            state += f"; Done first met on {first_met_at:%Y-%m-%d}"
         yield f"{name:<{width}}  {when:<17}  {state}"
         if headline:
             yield shorten(f"  {headline}", get_terminal_width())
@@ -94,14 +90,18 @@ def _describe_state(log: LogState | None) -> tuple[str, str]:
     """Return a few words about a cluster, and the headline of its worst problem if it has one."""
     if log is None:
         return "log is broken", ""
-    if log.open_restore:
-        return "a restore is open", ""
-    if cards := build_status_cards(log, list_gate_statuses(log)):
-        more = f" and {len(cards) - 1} more" if cards[1:] else ""
-        return f"{cards[0].label}{more}", f"{cards[0].gate_names}  {cards[0].headline}".strip()
-    if log.rolls.find_open():
-        return "a roll is open", ""
-    return _describe_last_run(log), ""
+    standing = compute_standing(log)
+    state = _describe_last_run(log)
+    headline = ""
+    if card := standing.leading_card:
+        more = len(standing.cards) - 1
+        state = f"{card.label} and {more} more" if more else card.label
+        headline = f"{card.gate_names}  {card.headline}".strip()
+    elif standing.open_items:
+        state = standing.name_open_items()
+    if first_met_at := standing.progress.first_met_at:
+        state += f"; Done first met on {first_met_at:%Y-%m-%d}"
+    return state, headline
 
 
 def _describe_last_run(log: LogState) -> str:

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.records.applylog.state.gate_status import GateStatus
     from rke2_acceptance.records.applylog.state.log_state import LogState
     from rke2_acceptance.records.report.advice import Advice
-    from rke2_acceptance.records.report.cards import Card
 
 
 def format_phase_progress(log: LogState, statuses: Sequence[GateStatus]) -> Iterator[str]:
@@ -177,22 +176,3 @@ def format_remaining_steps(
             yield from layout.wrap_text(margin, line, keep_commands=True)
             margin = " " * len(margin)
     yield ""
-
-
-def describe_completion(log: LogState, open_cards: Sequence[Card] = ()) -> str:
-    """Return the closing line of `status` and of a run, once no command is due."""
-    progress = compute_done_progress(log)
-    # A failing health check or optional gate has no row, and no command of the runbook is due.
-    failing_ids = [proof.gate for proof in progress.failing]
-    failing_ids += (record.gate for card in open_cards for record in card.records)
-    if failing_ids:
-        names = format_first_names(list(dict.fromkeys(failing_ids)), 3)
-        return f"still open: {names}; no other gate is due"
-    if progress.complete:
-        return "nothing remains: the Definition of Done is complete"
-    optional = log.build_graph().optional_gate_ids
-    if optional and all(proof.gate in optional for proof in progress.unsatisfied):
-        return "nothing remains: every gate of your runbook is done"
-    open_ids = list(dict.fromkeys(proof.gate for proof in progress.unsatisfied))
-    missing = f" without a PASS of {format_first_names(open_ids, 3)}" if open_ids else ""
-    return f"nothing is due, but the Definition of Done stays unmet{missing}"

@@ -10,9 +10,10 @@ from rke2_acceptance.records.applylog.restore import ACCEPTED, COMMANDS, HEADLIN
 from rke2_acceptance.records.report.advice import add_target_options, get_restore_options
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.records.report.findings import HINT_LABELS, as_list, summarize_findings
+from rke2_acceptance.records.report.open_items import OpenItem
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.records.applylog.record import GateRecord
     from rke2_acceptance.records.applylog.state.log_state import LogState
@@ -22,6 +23,13 @@ _MILD_FAILURES: Final = {
     "restore.after.complete": (CardStatus.INCOMPLETE, ""),
     "restore.after.workloads": (CardStatus.FAIL, "restored, with findings: "),
 }
+
+
+def list_open_items(log: LogState) -> Iterator[OpenItem]:
+    """Yield an item for an open restore, which replaces the data of earlier results."""
+    if log.open_restore:
+        text = to_single_line(f"Restore {log.open_restore} is open.")
+        yield OpenItem(text, "a restore is open", outranks_cards=True)
 
 
 def build_restore_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:

@@ -22,7 +22,11 @@ from rke2_acceptance.records.applylog.describe import format_value
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.record import dict_or_empty
 from rke2_acceptance.records.report import layout
-from rke2_acceptance.records.report.advice import Advice, parse_target_options
+from rke2_acceptance.records.report.advice import (
+    Advice,
+    get_last_target_options,
+    parse_target_options,
+)
 from rke2_acceptance.records.report.cards import (
     FAILING_VERDICTS,
     Card,
@@ -31,6 +35,7 @@ from rke2_acceptance.records.report.cards import (
     build_problem_cards,
 )
 from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
+from rke2_acceptance.records.report.open_items import OpenItem
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -84,6 +89,11 @@ def format_progress(roll: Roll) -> str:
     skipped = f", {format_first_names(list(roll.skipped), _MAX_NAMES)} skipped"
     progress = f"{state}, {passed} of {format_count(len(roll.nodes), 'node')} passed"
     return to_single_line(progress + skipped) if roll.skipped else progress
+
+
+def describe_roll(roll: Roll) -> str:
+    """Return a text such as `maintenance (reboot) is open: 2 of 6 nodes passed`."""
+    return f"{format_roll_title(roll)} is {format_progress(roll).replace(',', ':', 1)}"
 
 
 def _format_selector(roll: Roll) -> str:
@@ -150,11 +160,7 @@ def format_roll_lines(
         yield "no upgrade or maintenance has been started on this cluster"
         yield from _format_version_lines(None, versions)
         return
-    headline = f"{format_roll_title(roll)}, roll {roll.id}: {format_progress(roll)}"
-    yield from layout.wrap_text("", to_single_line(headline))
-    yield from _format_version_lines(roll, versions)
-    for label, text in _list_status_rows(roll, now):
-        yield from layout.wrap_text(f"  {label:<10}", to_single_line(text))
+    yield from format_roll_state(roll, now, versions)
     if advice := get_roll_advice(roll, target_options):
         yield from (f"first: {line}" for line in advice.preparation)
         yield f"next: {advice.step}"
@@ -162,6 +168,17 @@ def format_roll_lines(
         yield from layout.wrap_text("", _BACK_ON_OLD_VERSIONS)
         arguments = ["upgrade", "abandon", "--reason=rolled back", *target_options]
         yield to_single_line(f"or: {shlex.join([COMMAND_NAME, *arguments])}")
+
+
+def format_roll_state(
+    roll: Roll, now: datetime, versions: Mapping[str, str] | None = None
+) -> Iterator[str]:
+    """Yield the roll's progress, its versions and the state of its nodes."""
+    headline = f"{format_roll_title(roll)}, roll {roll.id}: {format_progress(roll)}"
+    yield from layout.wrap_text("", to_single_line(headline))
+    yield from _format_version_lines(roll, versions)
+    for label, text in _list_status_rows(roll, now):
+        yield from layout.wrap_text(f"  {label:<10}", to_single_line(text))
 
 
 def _format_version_lines(roll: Roll | None, versions: Mapping[str, str] | None) -> Iterator[str]:
@@ -345,6 +362,19 @@ def build_roll_success_card(
         card.rows["selector"] = [to_single_line(_format_selector(roll))]
     card.rows |= build_advice_rows(get_roll_advice(roll, parse_target_options(run.command)))
     return card
+
+
+def list_open_items(log: LogState) -> Iterator[OpenItem]:
+    """Yield an item for the failures of a roll's latest run, and one for a roll that is open."""
+    if cards := build_roll_status_cards(log):
+        records = [record for card in cards for record in card.records]
+        names = format_first_names(list(dict.fromkeys(record.gate for record in records)), 5)
+        yield OpenItem(
+            f"These gates of a roll did not pass: {names}.", records=records, cards=cards
+        )
+    if roll := log.rolls.find_open():
+        advice = get_roll_advice(roll, get_last_target_options(log))
+        yield OpenItem(f"The {describe_roll(roll)}.", "a roll is open", advice=advice)
 
 
 def build_roll_status_cards(log: LogState) -> list[Card]:

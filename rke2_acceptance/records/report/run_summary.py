@@ -1,4 +1,4 @@
-"""Summarizes a run or the whole log: a card for each problem, or one that says it passed."""
+"""Summarizes a run: a card for each problem, or one that says it passed."""
 
 from __future__ import annotations
 
@@ -12,34 +12,27 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.common.messages.text import (
     format_count,
     format_duration,
-    format_first_names,
     format_times,
 )
 from rke2_acceptance.procedures import gates
 from rke2_acceptance.procedures.model.run_kinds import find_run_kind, load_function
 from rke2_acceptance.records.applylog.escaping import to_single_line
-from rke2_acceptance.records.applylog.health.results import is_left_out, list_unchecked_portions
+from rke2_acceptance.records.applylog.health.results import is_left_out
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
-from rke2_acceptance.records.applylog.record import is_same_cluster
-from rke2_acceptance.records.applylog.state.done_progress import CriterionState
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.history import LoggedRun
-from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.records.report import advice
 from rke2_acceptance.records.report import rolls as roll_cards
 from rke2_acceptance.records.report.cards import (
-    FAILING_VERDICTS,
     Card,
     CardStatus,
     build_advice_rows,
-    build_problem_cards,
     format_gate_names,
 )
 from rke2_acceptance.records.report.findings import as_list
-from rke2_acceptance.records.report.health.cards import build_health_cards, has_health_cards
 from rke2_acceptance.records.report.health.values import get_status
-from rke2_acceptance.records.report.left_out import explain_left_out_check, format_unchecked
-from rke2_acceptance.records.report.remaining import describe_completion
+from rke2_acceptance.records.report.left_out import format_unchecked
+from rke2_acceptance.records.report.standing import build_failure_cards, compute_standing
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -48,7 +41,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedures.model.gate import Step
     from rke2_acceptance.procedures.model.procedure import TaskGraph
     from rke2_acceptance.records.applylog.record import GateRecord
-    from rke2_acceptance.records.applylog.state.done_progress import DoneProgress
     from rke2_acceptance.records.applylog.state.gate_status import GateStatus
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
@@ -66,49 +58,6 @@ _STATUSES_TO_GO_ON: Final = frozenset(
 )
 _OPTIONAL_CHECKS: Final = frozenset({"H38"})
 """The logs and the tests/ directories of release 0.4 lack these checks, which only warn."""
-
-
-def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateRecord]]:
-    """Return the latest results of checks: those of this cluster, and those of a replaced one."""
-    identities = [
-        (line.seq, identity)
-        for line in log.lines
-        if (identity := get_line_identity(line)) and not line.is_from_roll
-    ]
-    last_other = max(
-        (seq for seq, identity in identities if identity != log.current.identity), default=0
-    )
-    replaced_at = min((seq for seq, _ in identities if 0 < last_other < seq), default=0)
-    current: list[GateRecord] = []
-    replaced: list[GateRecord] = []
-    for latest in log.checks.values():
-        check = _prefer_unreached_failure(latest, log)
-        # A check that could not reach its cluster has no identity, so only its age shows which.
-        is_replaced = (
-            not is_same_cluster(check.identity, log.current.identity)
-            if check.identity
-            else (check.seq or 0) < replaced_at
-        )
-        (replaced if is_replaced else current).append(check)
-    return current, replaced
-
-
-def _prefer_unreached_failure(latest: GateRecord, log: LogState) -> GateRecord:
-    """Return an earlier failure of the check instead, if the latest run could not clear it."""
-    if latest.verdict is Verdict.FAIL or not list_unchecked_portions(latest):
-        return latest
-    open_results = log.open_checks.get(latest.key, [])
-    earlier = [record for record in open_results if record != latest]
-    return earlier[-1] if earlier else latest
-
-
-def _format_record_date(record: GateRecord, log: LogState) -> str:
-    """Return when a result was recorded, and whether etcd has been restored since."""
-    restores = [
-        line.seq for line in (log.current.restore_line, log.current.manual_restore_line) if line
-    ]
-    restored = max(restores, default=0) > (record.seq or 0)
-    return f"{record.started:%Y-%m-%d %H:%M}Z{', before the restore' if restored else ''}"
 
 
 def format_verdict_counts(verdicts: Iterable[str]) -> str:
@@ -210,7 +159,7 @@ def _build_cards_from_verdicts(
     cards = (
         roll_cards.build_roll_problem_cards(roll_run, records, log)
         if roll_run
-        else _build_failure_cards(records, log)
+        else build_failure_cards(records, log)
     )
     missed = max(0, selected_count - len(run.not_due) - len({record.key for record in records}))
     if run.not_due and not (records or abort_reason or missed):
@@ -250,16 +199,6 @@ def _count_further_missed_nodes(run: LoggedRun, records: Sequence[GateRecord]) -
     return len(gate_ids) - len(set(gate_ids))
 
 
-def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
-    """Return the cards of gates and undos, with those of health checks in order of urgency."""
-    gate_records = [record for record in records if not has_health_cards(record)]
-    cards = build_problem_cards(gate_records, log, warnings_from=records)
-    cards += [
-        card for card in build_health_cards(records, log) if card.status is not CardStatus.WARN
-    ]
-    return sorted(cards, key=lambda card: card.status in {CardStatus.UNKNOWN, CardStatus.BLOCKED})
-
-
 def _build_nothing_measured_card(drill_ids: Sequence[str], log: LogState) -> Card:
     """Return the card of a run that selected only drills, none of which was due."""
     command = advice.make_command_formatter(log)(
@@ -276,7 +215,6 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     verdicts = {record.key: record.verdict for record in records if record.gate not in skipped}
     graph = log.build_graph()
     selection, noun = describe_selection(graph.exclude_repeated_gates(verdicts) or skipped)
-    statuses, is_health = list_gate_statuses(log), selection == _HEALTH_SELECTION
     gate_verdicts, added_ids = _list_results(records, run)
     noun = "gate" if run.not_due or (skipped and noun != "check") else noun
     card = Card(
@@ -291,12 +229,11 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
         covered |= {check.id for check in CHECKS if check.access > Access.OBJECTS}
     is_complete = (
         _covers_all_checks(covered, graph)
-        if is_health
+        if selection == _HEALTH_SELECTION
         else _covers_entire_phases({record.key for record in records}.union(run.not_due), graph)
     )
     phases = _list_phases(graph.exclude_repeated_gates(verdicts) or skipped)
-    kind = find_run_kind(verdicts)
-    if kind and kind.summarize:
+    if (kind := find_run_kind(verdicts)) and kind.summarize:
         card.headline, card.rows = load_function(kind.summarize)(list(records))
     earlier = (log.current.records[key] for key in run.not_due if key in log.current.records)
     if accepted := [record for record in (*records, *earlier) if record.acceptance]:
@@ -313,8 +250,10 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
     if warning_count and CardStatus.WARN not in gate_verdicts:
         card.headline += f" {format_count(warning_count, 'warning')}."
     card.headline += f" Checked again: {', '.join(added_ids)}." if added_ids else ""
-    step = advice.get_advice(statuses, log) if phases else None
+    standing = compute_standing(log) if phases else None
+    step = standing.next_step if standing else None
     if skipped:
+        statuses = list_gate_statuses(log)
         drills = _list_due_drills(skipped, statuses, log)
         not_run = f"{format_count(len(skipped), 'drill')} not run without --authorize=NAME."
         card.status = CardStatus.UNAUTHORIZED
@@ -333,18 +272,10 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
             card.headline = to_single_line(first.summary)
         elif FindingCode.NOT_AUTHORIZED not in get_finding_codes(first):
             card.rows["why"] = [to_single_line(first.summary)]
-    card.rows |= _build_closing_rows(step, log, ran_gates=bool(phases) and not skipped)
+    card.rows |= build_advice_rows(step)
+    if standing and not (step or skipped or graph.optional_gate_ids):
+        card.rows["status"] = [standing.format_closing_line()]
     return card
-
-
-def _build_closing_rows(
-    step: advice.Advice | None, log: LogState, *, ran_gates: bool
-) -> dict[str, list[str]]:
-    """Return the rows of the next step or, after the last one, of the Definition of Done."""
-    if step or not ran_gates or log.has_only_rolls or log.build_graph().optional_gate_ids:
-        return build_advice_rows(step)
-    cards = build_status_cards(log, list_gate_statuses(log))
-    return {"status": [describe_completion(log, cards)]}
 
 
 def list_worst_records(records: Iterable[GateRecord]) -> list[GateRecord]:
@@ -421,62 +352,6 @@ def _format_due_drills(drills: Sequence[gates.Gate], log: LogState) -> str:
         deadline = f" before {phase.value}"
     verb = "are" if drills[1:] else "is"
     return f"{format_count(len(drills), 'drill')} {verb} still due{deadline}."
-
-
-def list_failing_checks(log: LogState) -> list[GateRecord]:
-    """Return the open results of the checks that apply to the cluster that runs now."""
-    graph = log.build_graph()
-    checks, _ = split_checks_by_cluster(log)
-    return [
-        check
-        for check in checks
-        if check.verdict in FAILING_VERDICTS and not explain_left_out_check(check, graph)
-    ]
-
-
-def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Card]:
-    """Return a dated card for everything that is open on the cluster that runs now."""
-    failing = [*advice.list_open_problems(statuses, log), *list_failing_checks(log)]
-    open_cards = _build_failure_cards(failing, log) + roll_cards.build_roll_status_cards(log)
-    for card in open_cards:
-        # The card of an undo states its own times.
-        has_times = card.status is CardStatus.FROZEN or card.status.is_about_undo
-        for record in () if has_times else card.records[:1]:
-            card.rows = {"as of": [_format_record_date(record, log)]} | card.rows
-    return open_cards
-
-
-def format_failing_gates(progress: DoneProgress) -> str:
-    """Return a text such as `B.7 is FAIL`, or an empty string if nothing fails."""
-    records = (proof.record for proof in progress.failing if proof.record)
-    texts = dict.fromkeys(f"{record.gate} is {record.verdict}" for record in records)
-    return format_first_names(list(texts), 3) if texts else ""
-
-
-def format_done_summary(progress: DoneProgress, *, is_brief: bool = False) -> str:
-    """Return what fails now, how many rows are met, and when all were first met."""
-    parts = [format_failing_gates(progress), format_row_counts(progress, is_brief=is_brief)]
-    if progress.first_met_at:
-        parts.append(f"first met on {progress.first_met_at:%Y-%m-%d %H:%M}Z")
-    return "; ".join(filter(None, parts))
-
-
-def format_row_counts(progress: DoneProgress, *, is_brief: bool = False) -> str:
-    """Return the progress of the Definition of Done, such as `12 of 16 rows met`.
-
-    Rows that no gate can meet on this cluster are not among the 16. They are named after it, as
-    in `not counted: 1 explicit gap`, unless the text is to be brief.
-    """
-    states = Counter(item.state for item in progress.items)
-    uncounted = (CriterionState.GAP, CriterionState.DOCUMENTED, CriterionState.LEFT_OUT)
-    possible = sum(item.state not in uncounted for item in progress.items)
-    summary = f"{states[CriterionState.MET]} of {possible} rows met"
-    if deferred := states[CriterionState.DEFERRED]:
-        summary += f", {deferred} deferred"
-    others = [f"{states[state]} {state}" for state in uncounted if states[state]]
-    if others and not is_brief:
-        summary += f"; not counted: {', '.join(others)}"
-    return summary
 
 
 def get_nested(value: object, *path: str) -> Any:

@@ -25,7 +25,6 @@ from rke2_acceptance.records.applylog.health.results import is_left_out
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.records.applylog.restore import ACCEPTED
-from rke2_acceptance.records.applylog.state import done_progress
 from rke2_acceptance.records.report import layout
 from rke2_acceptance.records.report.advice import add_target_options, parse_target_options
 from rke2_acceptance.records.report.cards import CardStatus, format_gate_names
@@ -40,12 +39,12 @@ from rke2_acceptance.records.report.run_summary import (
     VERDICT_ORDER,
     describe_selection,
     format_api_outage,
-    format_done_summary,
     format_verdict_counts,
     get_counted_result,
     list_vip_holders,
     list_worst_records,
 )
+from rke2_acceptance.records.report.standing import compute_standing
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import INVENTORY_SOURCE, REPORT_ERRORS
 
@@ -412,10 +411,10 @@ class Screen:
         phases = {gate.phase for gate, _, _ in self._run.selected if gate.id in graph.positions}
         if not phases or self._run.ledger.run in summary.log.rolls.runs:
             return
-        progress = done_progress.compute_done_progress(summary.log)
-        hides_failure = progress.failing and not summary.cards[0].records
-        if hides_failure or progress.first_met_at or phases == set(graph.steps):
-            text = format_done_summary(progress, is_brief=phases != set(graph.steps))
+        standing = compute_standing(summary.log)
+        hides_open_item = standing.open_items and not summary.cards[0].records
+        if hides_open_item or standing.progress.first_met_at or phases == set(graph.steps):
+            text = standing.format_summary(is_brief=phases != set(graph.steps))
             yield from layout.wrap_text("dod: ", text)
 
     def _format_summary_preamble(self, summary: run_summary.RunSummary) -> Iterator[str]:

@@ -9,7 +9,7 @@ from rke2_acceptance.records.applylog.state import done_progress
 from rke2_acceptance.records.applylog.state.done_progress import CriterionState
 from rke2_acceptance.records.report.command import main
 from rke2_acceptance.records.report.console import format_done_lines
-from rke2_acceptance.records.report.run_summary import format_done_summary
+from rke2_acceptance.records.report.standing import compute_standing
 from selftests.records.applylog.log_builder import (
     IDENTITY,
     OTHER_IDENTITY,
@@ -65,8 +65,10 @@ def test_rows_that_no_gate_covers_are_never_met(story):
     for gate in (gate for row in DONE_CRITERIA for gate in row.gates):
         story.decide(get_gate(gate).id)
     assert get_unmet_rows(story) == UNMEETABLE_ROWS
-    assert format_done_summary(done_progress.compute_done_progress(story.log)).startswith(
-        "16 of 16 rows met; not counted: 1 explicit gap"
+    assert (
+        compute_standing(story.log)
+        .format_summary()
+        .startswith("16 of 16 rows met; not counted: 1 explicit gap")
     )
 
 

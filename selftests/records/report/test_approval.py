@@ -22,6 +22,7 @@ from rke2_acceptance.records.report.pages.phases import list_phase_entries
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.pages.templating import render_log_page
 from rke2_acceptance.records.report.rolls import build_roll_status_cards
+from rke2_acceptance.records.report.standing import compute_standing
 from selftests.operations.rolls.report.builders import NODES, TARGET, RollLog
 from selftests.records.applylog.log_builder import (
     AT,
@@ -66,11 +67,10 @@ def test_page_says_complete_when_nothing_is_open(done):
 def test_every_view_names_a_failing_gate_first_and_keeps_the_date(done):
     record = replace(build_record("0.8", "FAIL", "a Secret is in plaintext"), started=done.now)
     log = add_record(done, record).log
-    progress = compute_done_progress(log)
     views = [
         "\n".join(format_status_lines(log, AT)),
         "\n".join(format_done_lines(log)),
-        run_summary.format_done_summary(progress),
+        compute_standing(log).format_summary(),
         render_first_screen(log),
     ]
     for view in views:
@@ -109,7 +109,7 @@ def assert_open_on_page_and_checklist(log, text):
 
 def test_page_and_checklist_name_an_open_restore(done):
     log = done.add(LineKind.STEP, open_restore="r1").log
-    assert_open_on_page_and_checklist(log, "Restore r1 has not ended.")
+    assert_open_on_page_and_checklist(log, "Restore r1 is open.")
 
 
 def add_roll_run(story, step, status, **fields):
@@ -143,7 +143,7 @@ def test_page_and_checklist_name_an_open_upgrade(done):
     for line in RollLog().open(NODES).lines:
         if line.kind is LineKind.STEP:
             done.add(line.kind, **line.fields)
-    assert_open_on_page_and_checklist(done.log, f"upgrade to {TARGET} has not ended.")
+    assert_open_on_page_and_checklist(done.log, f"upgrade to {TARGET} is open")
 
 
 @pytest.mark.thorough

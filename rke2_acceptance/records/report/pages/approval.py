@@ -16,11 +16,9 @@ from rke2_acceptance.records.applylog.describe import (
 )
 from rke2_acceptance.records.applylog.record import GateRecord, LineKind, parse_utc
 from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
-from rke2_acceptance.records.applylog.state.done_progress import DoneProgress
 from rke2_acceptance.records.applylog.state.log_state import LogState
-from rke2_acceptance.records.report.cards import Card
 from rke2_acceptance.records.report.pages.sections import RunHistory
-from rke2_acceptance.records.report.unfinished import describe_unfinished_work
+from rke2_acceptance.records.report.standing import Standing
 
 _MAX_NAMED_GATES: Final = 6
 _LATCH_ACTIONS: Final = {"cleared": "cleared the latch", "lock released": "released the drill lock"}
@@ -43,14 +41,10 @@ class Decision:
         return " to ".join(sorted(days))
 
 
-def describe_open_items(
-    log: LogState, graph: TaskGraph, done: DoneProgress, cards: Sequence[Card]
-) -> Iterator[str]:
-    """Yield a sentence for everything that is open and has no card."""
-    yield from describe_unfinished_work(log)
-    if log.has_only_rolls:
-        return
-    shown_keys = {record.key for card in cards for record in card.records}
+def describe_missing_evidence(standing: Standing, graph: TaskGraph) -> Iterator[str]:
+    """Yield a sentence for each reason why gates without a card are not done."""
+    done = standing.progress
+    shown_keys = {record.key for card in standing.cards for record in card.records}
     by_reason: dict[str, list[str]] = {}
     accepted = [proof for proof in done.unsatisfied if proof.record and proof.record.acceptance]
     for proof in (*accepted, *done.unsatisfied):

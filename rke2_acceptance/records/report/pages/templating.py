@@ -17,20 +17,19 @@ from rke2_acceptance.common.messages.text import format_count, format_duration, 
 from rke2_acceptance.common.workstation.installation import COMMAND
 from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.procedures.model.run_kinds import RUN_KINDS, find_run_kind
-from rke2_acceptance.procedures.rolls.events import EventType
 from rke2_acceptance.records.applylog import anchors, describe
 from rke2_acceptance.records.applylog.backup import get_snapshot_summary
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.escaping import escape_invisible
 from rke2_acceptance.records.applylog.record import parse_name_set
-from rke2_acceptance.records.applylog.state import done_progress, drills, history
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state import drills, history
 from rke2_acceptance.records.applylog.state.log_state import MAX_RECENT_LINES
-from rke2_acceptance.records.report import advice, network, preflight, restore_summary, run_summary
+from rke2_acceptance.records.report import network, preflight, restore_summary, run_summary
 from rke2_acceptance.records.report.advice import is_suite_command
 from rke2_acceptance.records.report.backup import describe_snapshot
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS, CardStatus, format_gate_names
 from rke2_acceptance.records.report.findings import format_finding_headline, get_record_findings
+from rke2_acceptance.records.report.health.open_checks import split_checks_by_cluster
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.left_out import (
     describe_left_out,
@@ -49,9 +48,8 @@ from rke2_acceptance.records.report.roll_timeline import RollTimeline
 from rke2_acceptance.records.report.rolls import (
     format_progress,
     format_roll_title,
-    get_roll_advice,
 )
-from rke2_acceptance.records.report.run_summary import split_checks_by_cluster
+from rke2_acceptance.records.report.standing import compute_standing, format_row_counts
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -193,6 +191,8 @@ def get_jinja_environment() -> jinja2.Environment:
         format_duration,
         format_progress,
         format_roll_title,
+        format_row_counts,
+        compute_standing,
     ):
         environment.globals[helper.__name__.rpartition(".")[2]] = helper
     environment.filters["inline_code"] = format_inline_code
@@ -251,7 +251,6 @@ def _build_run_variables(
         "is_roll_run": run in log.rolls.runs,
         "logged_roll": logged_roll,
         "restore": log.restores.by_run.get(run),
-        "done": done_progress.compute_done_progress(log),
     }
 
 
@@ -259,25 +258,22 @@ def render_log_page(
     cluster_name: str, log: LogState, past: RunHistory, *, at: datetime, head: LogHead
 ) -> str:
     """Return the HTML page of a cluster's whole log, with evidence for the current verdicts."""
-    statuses, graph = list_gate_statuses(log), log.build_graph()
+    standing = compute_standing(log)
+    statuses = standing.statuses
+    cards = standing.cards
+    graph = log.build_graph()
     checks, replaced_checks = split_checks_by_cluster(log)
     records = [*(status.record for status in statuses if status.record), *checks]
     listed_keys = {status.key for status in statuses}
-    rolls, done = log.rolls.list_opened(), done_progress.compute_done_progress(log)
-    is_last_roll_complete = bool(rolls) and rolls[-1][1].events[-1].type is EventType.COMPLETED
-    next_step = advice.get_advice(statuses, log)
-    step = next_step.step if next_step else None
-    if next_step and next_step.instructions:
-        step = f"{'; '.join(next_step.instructions)}. Then run `{step}`"
-    if (open_roll := log.rolls.find_open()) and not advice.get_drill_advice(log):
-        roll_advice = get_roll_advice(open_roll, advice.get_last_target_options(log))
-        assert roll_advice is not None
-        step = ", then ".join([*roll_advice.preparation, f"`{roll_advice.step}`"])
-    cards = run_summary.build_status_cards(log, statuses)
+    step = None
+    if next_step := standing.next_step:
+        step = next_step.step
+        if first := [*next_step.preparation, *next_step.instructions]:
+            command = f"run `{step}`" if is_suite_command(step) else step
+            step = f"{'; '.join(first)}. Then {command}"
     row_keys = {*log.latest_records, *log.checks, *(() if log.has_only_rolls else listed_keys)}
     for logged_roll in list(log.rolls.by_id.values())[-1:]:
         row_keys.update(record.key for record in logged_roll.records.values())
-    open_items = list(approval.describe_open_items(log, graph, done, cards))
     template = get_jinja_environment().get_template("log.html")
     return template.render(
         _build_common_variables(log, graph, records, cards, MAX_EVIDENCE_LENGTH),
@@ -292,16 +288,13 @@ def render_log_page(
         checks=checks,
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),
-        done=done,
-        open_items=open_items,
+        standing=standing,
+        missing_evidence=list(approval.describe_missing_evidence(standing, graph)),
         versions=versions.group_versions_by_date(log),
         decisions=approval.list_decisions(log, past),
         step=step,
         impact=describe_impact([step or ""]),
-        rolls=rolls,
-        open_roll=open_roll,
-        is_complete=not open_items
-        and (is_last_roll_complete if log.has_only_rolls else done.complete),
+        rolls=log.rolls.list_opened(),
         unlisted_records=[
             record for key, record in log.latest_records.items() if key not in listed_keys
         ],

@@ -13,7 +13,7 @@ from rke2_acceptance.records.applylog.health.results import VERSIONS
 from rke2_acceptance.records.applylog.record import parse_name_set
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.applylog.state.valid_records import get_line_identity
-from rke2_acceptance.records.report.run_summary import split_checks_by_cluster
+from rke2_acceptance.records.report.health.open_checks import split_checks_by_cluster
 
 _RKE2: Final = "RKE2"
 _VERSION: Final = r'(v?\d[\w.+-]{1,40})["@]'

@@ -13,8 +13,9 @@ from rke2_acceptance.records.applylog.record import API_ONLY_FIELD, GateRecord
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.monitoring.result import build_result
 from rke2_acceptance.records.monitoring.state import OpenFinding, update_findings
+from rke2_acceptance.records.report.health.open_checks import split_checks_by_cluster
 from rke2_acceptance.records.report.health.values import get_status
-from rke2_acceptance.records.report.run_summary import _format_pass_summary, split_checks_by_cluster
+from rke2_acceptance.records.report.run_summary import _format_pass_summary
 
 NOW = datetime(2026, 12, 1, tzinfo=UTC)
 REFUSED = f"{NOT_CHECKED}a proxy does not forward /readyz"

@@ -41,6 +41,10 @@ def format_pod_state(pod: Pod) -> str:
     restarts = f", {format_count(pod.restarts, 'restart')}" if pod.restarts else ""
     if pod.deleting:
         return f"Terminating{since}{restarts}"
+    if pod.blocking_init_container and not pod.finished:
+        state = "Running, not Ready" if pod.phase == "Running" else pod.phase
+        container = sanitize(pod.blocking_init_container, _MAX_TEXT_LENGTH)
+        return f"{state}{since}, init container {container}{reason}{restarts}"
     if pod.phase != "Running":
         return f"{pod.phase}{reason}{since}{restarts}"
     if pod.healthy:
@@ -294,7 +298,8 @@ def _build_not_ready_finding(component: str, pod: Pod) -> Finding:
     name, node = sanitize(pod.name, _MAX_TEXT_LENGTH), sanitize(pod.node, _MAX_TEXT_LENGTH)
     kubectl = f"kubectl -n {sanitize(pod.namespace, _MAX_TEXT_LENGTH)}"
     hint = f"{kubectl} describe pod {name}"
-    if pod.phase == "Running" and not pod.deleting:
+    # While an init container holds up the pod, the log of its main container shows nothing.
+    if pod.phase == "Running" and not (pod.deleting or pod.blocking_init_container):
         # The plain log of a container that does not run is already that of its last attempt.
         runs_again = pod.restarts and not any(container.reason for container in pod.containers)
         hint = f"{kubectl} logs {name}{' --previous' if runs_again else ''}"

@@ -49,6 +49,8 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
         hosts: The nodes on which the failure occurs, and those at the other end of a connection.
         failed_node: The node with which `chain` starts, if it starts with one.
         server: The node whose etcd or API server is at the end of `chain`, if one is.
+        is_waiting: Whether `chain` ends at a pod that only waits, while another pod of its
+            namespace crashes. Such an explanation is shown after the others.
     """
 
     node: str
@@ -65,6 +67,7 @@ class Explanation(msgspec.Struct, frozen=True, omit_defaults=True):
     hosts: tuple[str, ...] = ()
     failed_node: str = ""
     server: str = ""
+    is_waiting: bool = False
 
     @property
     def shared_suspect(self) -> str:

@@ -10,7 +10,7 @@ from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.common.findings.causes import Cause
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from rke2_acceptance.cluster.queries.findings import Finding
     from rke2_acceptance.records.applylog.explanations import Explanation
@@ -50,16 +50,18 @@ def has_own_error(explanations: Iterable[Explanation]) -> bool:
     return any(
         row.is_conclusive or (row.logged and not row.chain)
         for row in explanations
-        if not row.is_about_tenant
+        if not (row.is_about_tenant or row.is_waiting)
     )
 
 
 def classify_evidence(
-    main: Finding, explanations: Iterable[Explanation], *, is_unknown: bool
+    main: Finding, explanations: Sequence[Explanation], *, is_unknown: bool
 ) -> Evidence:
     """Return the evidence of the card that this finding heads."""
     if main.code == FindingCode.PROGRAM_ERROR or has_own_error(explanations):
         return Evidence.ERROR
+    if explanations and all(row.is_waiting for row in explanations):
+        return Evidence.ABSENCE
     # An unreachable host or a refused login is the stated cause of an inconclusive result.
     if main.code in _ABSENCE_CODES or (is_unknown and not (main.cause or main.fix)):
         return Evidence.ABSENCE

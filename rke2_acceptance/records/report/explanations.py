@@ -220,7 +220,8 @@ def add_explanations(
         del by_node[name]
     if not by_node:
         return rows
-    quotes_per_node = max(1, _MAX_QUOTES // len(by_node))
+    waiting_count = sum(row.is_waiting for row in by_node.values())
+    quotes_per_node = max(1, (_MAX_QUOTES - waiting_count) // max(1, len(by_node) - waiting_count))
 
     def merge(lines_by_node: Mapping[str, Sequence[str]], *, is_named: bool = False) -> list[str]:
         nodes_by_line: dict[str, list[str]] = {}

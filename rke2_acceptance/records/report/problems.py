@@ -68,14 +68,14 @@ def group_by_cause(
         problem = problems.setdefault(_get_cause(root), Problem())
         (problem.findings if root is finding else problem.symptoms).append(finding)
     order = {
-        key: (row.is_about_tenant, not row.is_conclusive)
+        key: (row.is_about_tenant, row.is_waiting, not row.is_conclusive)
         for row in explanations
         if row.chain
         for key in row.findings
     }
     by_urgency = sorted(
         problems.values(),
-        key=lambda problem: (problem.rank, order.get(problem.main.id, (False, False))),
+        key=lambda problem: (problem.rank, order.get(problem.main.id, (False, False, False))),
     )
 
     def get_evidence(problem: Problem) -> Evidence:

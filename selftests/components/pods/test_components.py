@@ -83,6 +83,16 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
             | {"phase": "Pending", "containerStatuses": []},
             f"Pending (Unschedulable) since {SINCE}",
         ),
+        (
+            condition("False")
+            | {
+                "initContainerStatuses": [{"name": "setup", "ready": False, **CRASH_LOOPING}],
+                "containerStatuses": [
+                    {"name": "main", "ready": False, "state": {"terminated": {"exitCode": 0}}}
+                ],
+            },
+            f"Running, not Ready since {SINCE}, init container setup (CrashLoopBackOff)",
+        ),
         ({"phase": "Failed", "reason": "Evicted"}, "Failed (Evicted) since"),
         ({"phase": "Succeeded"}, "Succeeded since"),
         ({"phase": "Unknown"}, "Unknown since"),

@@ -27,6 +27,7 @@ from rke2_acceptance.common.workstation.yaml_loader import FastSafeLoader
 _MAX_MATCHED_LENGTH: Final = 2000
 _SUBJECTS: Final = (
     "ceph",
+    "keepalived",
     "host",
     "host_rules",
     "registries",

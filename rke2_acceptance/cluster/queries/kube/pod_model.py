@@ -242,6 +242,11 @@ class _State(Struct, frozen=True):
     running: StateDetails | None = None
     terminated: StateDetails | None = None
 
+    @property
+    def is_attempted(self) -> bool:
+        """Return whether the container no longer waits for the init containers before it."""
+        return self.waiting is None or self.waiting.reason != "PodInitializing"
+
 
 class ContainerStatus(Struct, frozen=True):
     """The status of a container, an init container or a sidecar."""
@@ -267,6 +272,22 @@ class _PodStatus(Status, frozen=True):
     init_container_statuses: tuple[ContainerStatus, ...] = ()
     container_statuses: tuple[ContainerStatus, ...] = ()
     ephemeral_container_statuses: tuple[ContainerStatus, ...] = ()
+
+    @property
+    def blocking_init_container(self) -> str:
+        """Return the name of the init container that keeps all others from starting, or ""."""
+        # A sidecar is listed among them, but the next one starts as soon as the sidecar runs.
+        unfinished = [
+            container.name
+            for container in self.init_container_statuses
+            if not container.ready and container.state.is_attempted
+            if container.state.terminated is None or container.state.terminated.exit_code
+        ]
+        # After a reboot, the other containers stay terminated until the init containers are done.
+        states = (container.state for container in self.container_statuses)
+        if not unfinished or any(state.is_attempted and not state.terminated for state in states):
+            return ""
+        return unfinished[-1]
 
 
 class PodObject(Object, frozen=True):

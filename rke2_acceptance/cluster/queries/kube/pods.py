@@ -113,6 +113,7 @@ class Pod:
             init and ephemeral containers.
         controller: Its controller, or None for a bare pod.
         empty_dir_volumes: The names of its emptyDir volumes, whose data is deleted with the pod.
+        blocking_init_container: The init container that keeps the others from starting, if any.
     """
 
     namespace: str
@@ -139,6 +140,7 @@ class Pod:
     images: tuple[str, ...] = ()
     tolerations: tuple[Toleration, ...] = ()
     restart_policy: str = "Always"
+    blocking_init_container: str = ""
 
     @property
     def finished(self) -> bool:
@@ -199,6 +201,7 @@ class PodSummary(Reference, frozen=True, kw_only=True):
         programs: The names of its containers' images, without registry and tag.
         ephemeral_claims: Those of its claims that are deleted with it.
         requests: What it requests of each resource, in cores, bytes or pieces.
+        blocking_init_container: The init container that keeps the others from starting, if any.
     """
 
     uid: str
@@ -222,6 +225,7 @@ class PodSummary(Reference, frozen=True, kw_only=True):
     rules: SchedulingRules
     anti_affinity: tuple[AntiAffinity, ...]
     host_ports: frozenset[str]
+    blocking_init_container: str = ""
 
     def __hash__(self) -> int:
         return hash(self.uid)
@@ -306,6 +310,7 @@ def _convert_pod(pod: PodObject) -> Pod:
         controller=pod.controller,
         tolerations=spec.tolerations,
         restart_policy=spec.restart_policy,
+        blocking_init_container=status.blocking_init_container,
         images=(
             *(container.image for container in spec.containers),
             *(container.image for container in status.container_statuses),
@@ -447,6 +452,7 @@ def _summarize_pod(pod: PodObject, template: _Template) -> PodSummary:
         rules=template.rules,
         anti_affinity=template.anti_affinity,
         host_ports=template.host_ports,
+        blocking_init_container=status.blocking_init_container,
     )
 
 

@@ -90,7 +90,8 @@ class ObjectExaminer:
         for finding in sorted(failures, key=self._is_about_tenant)[:MAX_SUBJECTS]:
             if explanation := self._explain_finding(finding):
                 ids.setdefault(explanation, []).append(finding.id)
-        return [msgspec.structs.replace(row, findings=tuple(ids[row])) for row in ids]
+        rows = sorted(ids, key=lambda row: row.is_waiting)
+        return [msgspec.structs.replace(row, findings=tuple(ids[row])) for row in rows]
 
     def _is_about_tenant(self, finding: Finding) -> bool:
         """Return whether the finding is about an object outside the platform's namespaces."""
@@ -186,6 +187,7 @@ class ObjectExaminer:
             failed_node=next((step.node for step in chain if step.label), ""),
             server=end.host if end.is_server_pod else "",
             hosts=_sanitize(filter(None, (end.host, *mentioned))),
+            is_waiting=end.is_waiting,
         )
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cluster.queries.known_causes import Log, Topic, load_known_lines
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, LogLine, parse_log_line
 from rke2_acceptance.cluster.queries.secrets import without_traceback
+from rke2_acceptance.operations.diagnosis.examination.advice import find_general_cause
 from rke2_acceptance.operations.diagnosis.examination.reduction import (
     EXIT_LINES,
     FAILURE_WORD,
@@ -42,6 +43,8 @@ RECENT_LINES: Final = 60
 """An error that is followed by more lines than this, and is not repeated, is probably over."""
 _ATTEMPT_SECONDS: Final = 120
 """The errors of one attempt to save a snapshot or to apply manifests begin within this time."""
+_BURST_SECONDS: Final = 15
+"""The errors that follow from one fault are logged within this time."""
 _EXIT_PERIOD: Final = timedelta(hours=1)
 """The cause of an exit is logged within this time, which outlasts startup probes and timeouts."""
 _LEAP_YEAR: Final = timedelta(days=366)
@@ -80,8 +83,9 @@ _PRIVATE_PART: Final = re.compile(
     r'(?<=Invalid value: )"?(?:\{|map\[)(?:.*[}\]]"?(?=: )|.*)|(?<=error found in )#\d+ byte of .*'
     r"|(?<=plugin/errors: \d )\S+|\bmap\[[^\s\]]{1,200}:(?:.*\]|.*)"
     r"|(?<=&Container\{)(?:.*(?=\} start failed)|.*)"
+    r"|(?<=\bAUTH )(?!(?:failed|error|required)(?:[: ]|$)|<password>).+"
 )
-"""Matches an object or Helm values that an error repeats, and the name in a client's DNS query."""
+"""Matches an object or Helm values that an error repeats, a client's DNS query and a login."""
 _UNFINISHED_ERROR: Final = re.compile(r"(:|=<|\.(yaml|tpl|txt):\d+:\d+)$")
 """Matches the end of a line whose error goes on below. Helm 4 begins with the template's place."""
 _BARE_STATUS: Final = re.compile(r'exit status \d+("|$)')
@@ -133,7 +137,47 @@ def reduce_pod_log(lines: Sequence[str], *, has_exited: bool) -> list[DecisiveLi
             is_command_output = line.level is LogLevel.WARNING and not _TRACE.match(line.key)
             if is_command_output:
                 candidates.append(Candidate(line, Strength.ERROR))
-    return _choose_best(list(_drop_outdated_causes(candidates, parsed, lines)))
+    candidates = list(_drop_outdated_causes(candidates, parsed, lines))
+    return _add_start_of_burst(_choose_best(candidates), candidates, parsed, lines)
+
+
+def _add_start_of_burst(
+    chosen: list[DecisiveLine],
+    candidates: Sequence[Candidate],
+    parsed: Sequence[Line],
+    texts: Sequence[str],
+) -> list[DecisiveLine]:
+    """Add the first of the errors that lead up to the best line, as the others often follow it."""
+    if not chosen or chosen[0].strength >= Strength.HINT:
+        return chosen
+    best = chosen[0]
+    until_best = texts[: len(texts) - best.lines_from_end + 1]
+    reach = best.lines_from_end + len(drop_old_lines(until_best, _BURST_SECONDS))
+    errors = {
+        candidate.line.shape: candidate
+        for candidate in candidates
+        if candidate.line.level not in {LogLevel.INFO, LogLevel.WARNING}
+    }
+    first = None
+    gap = 0
+    for line in reversed(parsed):
+        if not best.lines_from_end < line.lines_from_end < reach:
+            continue
+        gap = 0 if line.shape in errors else gap + 1
+        if gap >= EXIT_LINES:
+            break
+        first = errors.get(line.shape, first)
+    if first is None or first.line.lines_from_end == best.lines_from_end:
+        return chosen
+    (start,) = _choose_best([first])
+    if start.quote in best.quote:
+        return chosen
+    start = replace(start, strength=max(best.strength, min(start.strength, Strength.ERROR)))
+    others = [line for line in chosen[1:] if line.quote != start.quote]
+    # The first quote decides which cause is suspected.
+    if best.strength is Strength.ERROR and not (best.cause or find_general_cause(best)):
+        return [start, best, *others]
+    return [best, start, *others]
 
 
 def _drop_solved_connection_errors(lines: list[Line]) -> list[Line]:
@@ -279,9 +323,14 @@ def _choose_best(candidates: list[Candidate]) -> list[DecisiveLine]:
 
     ranked = []
     for candidate in sorted(candidates, key=rank):
-        text = _PRIVATE_PART.sub("…", candidate.line.text)
+        text = remove_private_parts(candidate.line.text)
         ranked.append(replace(candidate, line=replace(candidate.line, text=text)))
     return choose_lines(ranked)[:_MAX_QUOTES]
+
+
+def remove_private_parts(text: str) -> str:
+    """Return a line without the objects, values and logins that it repeats."""
+    return _PRIVATE_PART.sub("…", text)
 
 
 def is_error(line: Line, *, is_traced: bool = False) -> bool:

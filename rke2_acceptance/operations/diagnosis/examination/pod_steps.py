@@ -25,6 +25,7 @@ from rke2_acceptance.operations.diagnosis.examination.context_steps import (
     suspect_network_policy,
 )
 from rke2_acceptance.operations.diagnosis.examination.explain import summarize_reason
+from rke2_acceptance.operations.diagnosis.examination.last_line import quote_last_line
 from rke2_acceptance.operations.diagnosis.examination.node_steps import (
     KUBE_PROXY,
     explain_placement,
@@ -59,14 +60,16 @@ from rke2_acceptance.operations.diagnosis.sandboxes import CNI_AGENT, CREATING_R
 from rke2_acceptance.operations.diagnosis.state_rules import list_nodes_without_proxy
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.cluster.queries.kube.events import Event
     from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus, StateDetails
     from rke2_acceptance.cluster.queries.kube.pods import PodSummary
     from rke2_acceptance.operations.diagnosis.examination.object_reader import ObjectReader
+    from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
 _MAX_CONTAINERS: Final = 3
+_MAX_QUOTES: Final = 3
 _BACK_OFF_RESET: Final = timedelta(minutes=10)
 _RESTART_WINDOW: Final = timedelta(days=1)
 _ETCD: Final = re.compile(r"kube-system/etcd-.*")
@@ -126,6 +129,7 @@ def examine_pod(reader: ObjectReader, name: str) -> Step | None:
         quote_kernel(reader, pod, step, list_rbd_handles(reader, pod))
     compare_kernels(reader, pod, step)
     suspect_network_policy(reader, step)
+    _defer_to_crashing_pod(reader, pod, step)
     return step
 
 
@@ -139,6 +143,47 @@ def examine_ready_pod(reader: ObjectReader, name: str) -> Step | None:
         _quote_log(reader, pod, container, step, None)
     step.quotes = [quote for quote in step.quotes if quote.line.strength <= Strength.ERROR]
     return step if step.quotes else None
+
+
+def _defer_to_crashing_pod(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
+    """Mark a pod that only waits while another one crashes, which may create what it waits for."""
+    cause = step.quotes[0].line.cause if step.quotes else None
+    missing = cause.meaning if cause and cause.name == "reference-missing" else ""
+    is_initializing = not step.is_conclusive and any(
+        container.name == pod.blocking_init_container and container.state.running
+        for container in pod.containers
+    )
+    if step.suspect or not (missing or is_initializing) or _is_crashing(reader, pod):
+        return
+    neighbors = (other for other in reader.pods.values() if other.namespace == pod.namespace)
+    crashing = next((other for other in neighbors if _is_crashing(reader, other)), None)
+    if crashing is None:
+        return
+    step.is_waiting = True
+    if missing:
+        step.suspect = f"{missing}, and the failing pod {crashing} may be what creates it"
+        repair = (
+            "Repair that pod first. If the object is still missing then, repair whatever should "
+            "create it, or correct the reference."
+        )
+        step.fix = (Fix(repair, Effect.CHANGES_ETCD),)
+
+
+def _is_crashing(reader: ObjectReader, pod: PodSummary) -> bool:
+    """Return whether the pod is down, and one of its containers has exited with an error."""
+    if pod.ready or pod.deletion_due or (pod.finished and not pod.runs_to_completion):
+        return False
+    ends = (_find_exit(reader, container) for container in pod.containers)
+    return any(map(_is_error_exit, ends)) and not is_node_silent(reader, pod.node)
+
+
+def _is_error_exit(end: StateDetails | None) -> bool:
+    """Return whether a container has failed by itself, and not by a probe or its node's reboot."""
+    if end is None or end.exit_code is None:
+        return False
+    return end.reason == "OOMKilled" or (
+        end.exit_code not in _STOPPED_EXIT_CODES and end.reason != "Unknown"
+    )
 
 
 def _suspect_missing_proxy(reader: ObjectReader, pod: PodSummary, step: Step) -> None:
@@ -196,6 +241,8 @@ def _select_failed_containers(reader: ObjectReader, pod: PodSummary) -> list[Con
         for container in pod.containers
         # The earlier restart of a container that works does not explain why a pod is not Ready.
         if pod.ready or not container.ready
+        # After a reboot, the containers that wait for an init container still show their old exits.
+        if pod.blocking_init_container in {"", container.name}
         if _find_exit(reader, container) or (container.state.running and not container.ready)
     ]
     # A storage driver's sidecars exit whenever the driver does.
@@ -220,11 +267,12 @@ def _examine_container(
         lines = end.message.splitlines()
         # The kubelet may have taken it from the end of the log, and cut its first line in two.
         complete = lines[1:] if len(end.message.encode()) >= _MIN_CUT_MESSAGE_BYTES else lines
-        step.add_quotes(
-            f"termination message of {step.label}",
-            reduce_pod_log(drop_lines_long_before_exit(complete, end), has_exited=True),
-            pod.kubectl("describe", "pod"),
-        )
+        texts = drop_lines_long_before_exit(complete, end)
+        source = f"termination message of {step.label}"
+        command = pod.kubectl("describe", "pod")
+        step.add_quotes(source, reduce_pod_log(texts, has_exited=True), command)
+        if not step.quotes and _is_error_exit(end) and (last := quote_last_line(texts)):
+            step.add_quotes(source, [last], command)
 
 
 @without_traceback
@@ -253,7 +301,30 @@ def _quote_log(
     # A platform's pod also logs errors about the tenants' objects on which it works.
     focus = Focus([str(pod)], tenant_namespaces=reader.tenant_namespaces)
     further = [line for line in lines[1:] if not focus.names_other_tenant(line.quote.lower())]
-    step.add_quotes(f"{step.label} ({container.name})", [*lines[:1], *further], log.command)
+    lines = [*lines[:1], *further]
+    if end and _is_error_exit(end) and (last := _find_unquoted_last_line(texts, lines, focus)):
+        # It follows the current errors, but precedes those that may be over.
+        lines.insert(min(sum(line.strength < last.strength for line in lines), 2), last)
+        step.fallback_suspect = step.fallback_suspect or (
+            f"container {container.name} exits with status {end.exit_code}; its last line is "
+            "quoted, but may not be the reason"
+        )
+    step.max_quotes = min(max(step.max_quotes, len(lines)), _MAX_QUOTES)
+    step.add_quotes(f"{step.label} ({container.name})", lines[:_MAX_QUOTES], log.command)
+
+
+@without_traceback
+def _find_unquoted_last_line(
+    texts: Sequence[str], quoted: Sequence[DecisiveLine], focus: Focus
+) -> DecisiveLine | None:
+    """Return the log's last line, unless the quoted lines have it or show why the program exits."""
+    if any(line.strength <= Strength.EXIT for line in quoted):
+        return None
+    last = quote_last_line(texts)
+    if last is None or any(line.lines_from_end == last.lines_from_end for line in quoted):
+        return None
+    # Masking can hide the name of a namespace, so the original line is searched.
+    return None if focus.names_other_tenant(texts[-last.lines_from_end].lower()) else last
 
 
 def _examine_events(reader: ObjectReader, pod: PodSummary, step: Step) -> None:

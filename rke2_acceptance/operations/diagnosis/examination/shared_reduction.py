@@ -80,11 +80,12 @@ _CEPH_CONNECTION: Final = re.compile(
 
 _KEEPALIVED_START: Final = re.compile(r"starting keepalived|reloading")
 _KEEPALIVED_RECOVERY: Final = re.compile(r"entering (master|backup) state")
+_KEEPALIVED_FAILED_CHECK: Final = re.compile(r"vrrp_script\S+ (failed|timed.out)")
 _KEEPALIVED_STATES: Final = (
     (re.compile(r"script.*(disabling|not found|does not exist|cannot be)"), _KEEPALIVED_START),
     (re.compile(r"disabling track"), _KEEPALIVED_START),
     (re.compile(r"netlink reports \S+ down|interface \S+ down"), re.compile(r"reports \S+ up")),
-    (re.compile(r"vrrp_script\S+ (failed|timed.out)"), re.compile(r"vrrp_script\S+ succeeded")),
+    (_KEEPALIVED_FAILED_CHECK, re.compile(r"vrrp_script\S+ succeeded")),
     # The line that gives the reason is followed by one that does not.
     (re.compile(r"entering fault state \S"), _KEEPALIVED_RECOVERY),
     (re.compile(r"entering fault state"), _KEEPALIVED_RECOVERY),
@@ -234,10 +235,14 @@ def reduce_keepalived_journal(entries: Sequence[LogEntry], now: float) -> list[D
         for line in reversed(_select_after(lines, recovery))
         if state.search(line.key)
     ]
+    recent = [line for line in lines if line.at >= now - RECENT_SECONDS]
+    failed_checks = [line for line in recent if _KEEPALIVED_FAILED_CHECK.search(line.key)]
+    if len(failed_checks) > 1:
+        # A check that fails again and again moves the VIP, even if its last run has succeeded.
+        states.append(failed_checks[-1])
     errors = [
         line
-        for line in lines
-        if line.at >= now - RECENT_SECONDS
+        for line in recent
         if FAILURE_WORD.search(line.key) or _KEEPALIVED_ERROR.search(line.key)
         if not any(state.search(line.key) for state, _ in _KEEPALIVED_STATES)
     ]

@@ -64,6 +64,7 @@ class Step:
         repair_note: What to know before any repair of it.
         measured: The preconditions of a disruptive repair that were measured to hold.
         is_in_use: Whether it installs a chart that the cluster already runs.
+        is_waiting: Whether it is a pod that only waits, while another in its namespace crashes.
         leads: The subjects that would explain its failure if they have failed too, in order.
     """
 
@@ -83,6 +84,7 @@ class Step:
     repair_note: str = ""
     measured: set[Precondition] = field(default_factory=set)
     is_in_use: bool = False
+    is_waiting: bool = False
     leads: list[Subject] = field(default_factory=list)
 
     @property

@@ -421,6 +421,46 @@ def test_events_of_a_finished_stage_or_of_an_earlier_pod_are_not_quoted(run_heal
     assert "show no error" in card
 
 
+LAST_LINE = "/bin/ln: Already exists"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("end", "namespace", "settings", "is_quoted"),
+    [
+        ({}, SYSTEM, {}, True),
+        ({"exitCode": 137}, SYSTEM, {}, False),
+        ({"exitCode": 255, "reason": "Unknown"}, SYSTEM, {}, False),
+        ({"message": LAST_LINE}, "default", {}, False),
+        ({"message": LAST_LINE}, SYSTEM, {"read_pod_logs": False}, False),
+    ],
+)
+def test_the_last_line_of_a_failed_init_container(run_health, end, namespace, settings, is_quoted):
+    before_reboot = {"state": {"terminated": ENDED}}
+    (card,), _ = run_health(
+        pod("app", before_reboot, init=crashing(**end), namespace=namespace),
+        log("app=app", container="main", namespace=namespace),
+        log("app=app", LAST_LINE, container="setup", namespace=namespace),
+        checks=["H17"],
+        **settings,
+    )
+    assert (LAST_LINE in card) is is_quoted
+    assert ERROR not in card
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("namespace", "is_deferred"), [(SYSTEM, True), ("kube-vip", False)])
+def test_a_waiting_pod_follows_a_crashing_pod_of_its_namespace(run_health, namespace, is_deferred):
+    cards, _ = run_health(
+        pod("api", waiting("CreateContainerConfigError", 'secret "store" not found')),
+        pod("store", crashing(), namespace=namespace),
+        checks=["H17"],
+    )
+    assert "not found" in cards[1 if is_deferred else 0]
+    assert ("Repair that pod first" in str(cards)) is is_deferred
+    assert ("Create it" in str(cards)) is not is_deferred
+
+
 @pytest.mark.thorough
 def test_the_pods_of_a_dead_node_are_not_blamed(run_health):
     silent = merge("Node", condition("Ready", "Unknown", "Kubelet stopped posting"), name=NODE)

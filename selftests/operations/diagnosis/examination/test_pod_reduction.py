@@ -264,3 +264,20 @@ def test_a_failed_connection_to_the_api_is_over_once_one_succeeds(has_connected)
     log = [logrus("error", NO_API), progress, logrus("fatal", NO_DEVICE)]
     quotes = [line.quote for line in reduce_pod_log(log, has_exited=True)]
     assert quotes == ([NO_DEVICE] if has_connected else [NO_DEVICE, NO_API])
+
+
+BURST = [klog(f"the {part} is jammed") for part in ("gearbox", "belt", "wheel", "axle")]
+
+
+@pytest.mark.parametrize(
+    ("log", "parts"),
+    [
+        (BURST, ["gearbox", "axle", "wheel"]),
+        ([*BURST, logrus("fatal", "the engine stops")], ["engine", "gearbox", "axle"]),
+        ([BURST[0], *[ROUTINE] * 3, *BURST[1:]], ["belt", "axle", "wheel"]),
+        ([klog("the horn is jammed", "E0115 07:58:00"), *BURST], ["gearbox", "axle", "wheel"]),
+    ],
+)
+def test_the_first_error_of_a_burst_is_quoted(log, parts):
+    lines = reduce_pod_log(log, has_exited="engine" in parts)
+    assert [line.quote.split()[1] for line in lines] == parts

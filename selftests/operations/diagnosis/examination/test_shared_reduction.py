@@ -139,6 +139,20 @@ def test_the_state_that_keepalived_has_not_left(log, age, quotes):
     assert [line.quote for line in lines] == quotes
 
 
+@pytest.mark.parametrize(
+    ("log", "cause"),
+    [
+        (["VRRP_Script(check_api) timed_out", FAULT], "times-out"),
+        (["VRRP_Script(check_api) timed_out", "VRRP_Script(check_api) succeeded"] * 2, "times-out"),
+        ([SCRIPT_FAILED, FAULT], "fails"),
+        ([UNSAFE_SCRIPT], "disabled"),
+    ],
+)
+def test_the_cause_in_keepaliveds_check_is_named(log, cause):
+    lines = reduce_keepalived_journal([LogEntry(0.0, text) for text in log], 0)
+    assert lines[0].cause.name == f"keepalived-check-{cause}"
+
+
 def test_an_error_id_selects_its_own_line():
     journal = [
         LogEntry(0.0, 'level=error msg="etcd-snapshot error ID 107: the gearbox is jammed"'),

@@ -25,7 +25,7 @@ from rke2_acceptance.api import (
     soft_assertions,
 )
 from rke2_acceptance.cluster.queries.assertions import collect_failures
-from rke2_acceptance.cluster.queries.findings import ProvisionalFinding, wait_for
+from rke2_acceptance.cluster.queries.findings import ProvisionalFinding
 from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.cluster.queries.polling import (
@@ -34,6 +34,7 @@ from rke2_acceptance.cluster.queries.polling import (
     csi_start_policy,
     node_join_policy,
     node_ready_policy,
+    wait_for,
 )
 from rke2_acceptance.cluster.queries.query import BoundQueryMethod, Observer
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject

@@ -10,7 +10,7 @@ INDEX: dict[str, list[tuple[str, str, str]]] = {
     "cluster.inventory.document": [("names", "", "read"), ("keywords", "YamlValue.as_table", "known"), ("methods", "Location", "below missing"), ("methods", "YamlTable", "need optional"), ("methods", "YamlValue", "found table wrong"), ("attributes", "YamlTable", "spot"), ("attributes", "YamlValue", "spot")],
     "cluster.inventory.limits": [("methods", "Limits", "names whole")],
     "cluster.inventory.values": [("names", "", "address commit day host interface label name network port taint text user whole word")],
-    "cluster.queries.findings": [("keywords", "Finding.__new__", "look right rows seen"), ("attributes", "Finding", "look right rows seen")],
+    "cluster.queries.findings": [("names", "", "wait_for"), ("keywords", "Finding.__new__", "look right rows seen"), ("attributes", "Finding", "look right rows seen")],
     "cluster.queries.host.clocks": [("methods", "Skew", "beyond")],
     "cluster.queries.host.git": [("keywords", "build_git_command", "options")],
     "cluster.queries.host.iproute": [("methods", "Route", "connected default")],

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Finding,
     Level,
     combine_findings,
@@ -98,7 +99,7 @@ def check_node_returned(node: Node, state: NodeState, expected: Collection[str])
         level = Level.FAIL
         observed = f"{node.name} did not return after the drill"
     unit = get_rke2_unit_name(node).removesuffix(".service")
-    own_hint = "" if name in SERVICES else causes[0].hint
+    own_hint = NO_HINT if name in SERVICES else causes[0].hint
     subjects = [Subject(Kind.NETWORK if name in PODS else Kind.RKE2, node.name)]
     if name == NODE_OBJECT:
         subjects.append(Subject(Kind.NODE, node.name))

@@ -7,7 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Self
 
-from rke2_acceptance.cluster.queries.findings import Finding, get_hint_label, split_into_findings
+from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
+    Finding,
+    Hint,
+    get_hint_label,
+    split_into_findings,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -47,7 +53,9 @@ def format_cause_lines(*causes: object) -> list[str]:
     ]
 
 
-def format_notes(headline: str, *causes: object, hint: str | Sequence[str] = "") -> list[str]:
+def format_notes(
+    headline: str, *causes: object, hint: Hint | Sequence[Hint] = NO_HINT
+) -> list[str]:
     """Return the notes that report a problem: the headline, the observations and the hints.
 
     Args:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.drill_targets import find_reason_not_to_stop
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Hint
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.drills.disruptive_commands import (
     CommandEffect,
@@ -36,7 +36,7 @@ DISRUPTION_KINDS: Final = {
 }
 
 
-def refuse_if(reason: str | None, hint: str = "") -> None:
+def refuse_if(reason: str | None, hint: Hint = NO_HINT) -> None:
     """Raise `DrillRefusedError` if there is a reason not to run the drill."""
     if reason:
         raise DrillRefusedError(Finding(f"the drill is refused: {reason}", hint=hint))

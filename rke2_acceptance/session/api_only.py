@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.inventory.access import ApiLogin
+from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.x509 import parse_certificate
 from rke2_acceptance.cluster.transport.errors import TransportError, build_error_finding
 from rke2_acceptance.cluster.transport.kube.user_kubeconfig import load_user_kubeconfig
@@ -100,5 +101,5 @@ def _log_in(config: pytest.Config) -> None:
         config.stash[KUBECONFIG].log_in()
     except TransportError as error:
         finding = build_error_finding(error, "")
-        fix = finding.fix or ["Repair the kubeconfig's login, until kubectl can use it too."]
+        fix = finding.fix or [Fix("Repair the kubeconfig's login, until kubectl can use it too.")]
         raise InconclusiveError(finding.copy_with(fix=tuple(fix))) from None

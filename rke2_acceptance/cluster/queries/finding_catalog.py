@@ -11,7 +11,7 @@ def get_repair(code: str) -> Fix:
     return Fix(entry.repair, *entry.effects, edits=entry.edits)
 
 
-def list_repair_steps(finding: Finding) -> tuple[str, ...]:
+def list_repair_steps(finding: Finding) -> tuple[Fix, ...]:
     """Return the finding's own repair steps, or else the repair for its code if it needs one.
 
     A step that declares no effects has those of its code's repair, but is never harmless.
@@ -24,8 +24,8 @@ def list_repair_steps(finding: Finding) -> tuple[str, ...]:
     effects = entry.effects - {Effect.HARMLESS}
     return tuple(
         step
-        if isinstance(step, Fix) and (step.effects or step.requires)
-        else Fix(step, *effects, edits=getattr(step, "edits", None) or entry.edits)
+        if step.effects or step.requires
+        else Fix(step, *effects, edits=step.edits or entry.edits)
         for step in finding.fix
     )
 
@@ -38,6 +38,6 @@ def list_further_steps(finding: Finding) -> tuple[str, ...]:
     return (entry.diagnose,)
 
 
-def list_shown_repair_steps(finding: Finding) -> tuple[str, ...]:
+def list_shown_repair_steps(finding: Finding) -> tuple[Fix, ...]:
     """Return the finding's repair steps, or none if they would only guess at its cause."""
     return () if list_further_steps(finding) else list_repair_steps(finding)

@@ -5,16 +5,15 @@ from __future__ import annotations
 import re
 from copy import copy
 from enum import IntEnum, StrEnum
-from operator import not_
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar, cast
 
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.common.messages.text import mentions_all
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from rke2_acceptance.cluster.inventory.cluster import Limits
     from rke2_acceptance.cluster.queries.subjects import Subject
     from rke2_acceptance.common.findings.repairs import Edit, Precondition, Premise
 
@@ -22,29 +21,20 @@ T = TypeVar("T")
 H = TypeVar("H", bound=str)
 
 Findings: TypeAlias = "tuple[str, ...]"
-"""The messages that a check returns for the operator. An empty tuple means that it passed."""
+"""The problems that a check has found. An empty tuple means that it passed.
+
+A check outside this package may also return plain text in place of a `Finding`.
+"""
 
 
-def mentions_all(text: str, where: str) -> bool:
-    """Return whether the text mentions every name in the comma-separated list `where`.
-
-    A name that appears only as part of a path or of a longer name does not count.
-    """
-    names = filter(None, where.split(", "))
-    return all(
-        name in text and re.search(rf"(?<![\w/-]){re.escape(name)}(?![\w-])", text)
-        for name in names
-    )
-
-
-def _escape_quoted_newlines(hint: str, observed: str) -> str:
+def _escape_quoted_newlines(hint: Hint, observed: str) -> Hint:
     """Escape the newlines that a hint copies from observed text, such as an object's name.
 
     Every other newline in the hint starts its next step, which the operator may copy and run.
     """
     if "\n" not in hint:
         return hint
-    escaped = hint
+    escaped: str = hint
     for quoted in set(re.findall(r"\S?(?:\n|\\n)+\w{0,3}", observed)):
         raw = quoted.replace("\\n", "\n")
         escaped = escaped.replace(raw, raw.replace("\n", "\\n"))
@@ -114,6 +104,11 @@ class MixedHint(Hint):
     repair: Fix = Fix()
 
 
+def as_fix(step: str) -> Fix:
+    """Return the step with its declarations. Plain text has none."""
+    return step if isinstance(step, Fix) else Fix(step)
+
+
 def declare_steps(effect: Effect, *steps: str) -> tuple[Fix, ...]:
     """Return steps that all have this effect, or that make no sense without one that has it."""
     return tuple(Fix(step, effect) for step in steps)
@@ -128,7 +123,7 @@ def reword(hint: H, text: str) -> H:
     return reworded
 
 
-HINT_TYPES: Final[dict[str, type[str]]] = {"diagnose": Diagnose, "fix": Fix}
+HINT_TYPES: Final[dict[str, type[Hint]]] = {"diagnose": Diagnose, "fix": Fix}
 """The kinds of hints, by the label that the log and the console give them."""
 
 
@@ -137,14 +132,13 @@ def get_hint_label(hint: str) -> str:
     return next((label for label, kind in HINT_TYPES.items() if isinstance(hint, kind)), "next")
 
 
-def _join_repair(steps: tuple[str, ...]) -> Fix:
+def _join_repair(fixes: tuple[Fix, ...]) -> Fix:
     """Return the steps as one repair, which is withheld whenever one of them would be."""
-    fixes = [step if isinstance(step, Fix) else Fix(step) for step in steps]
     effects = {effect for fix in fixes for effect in fix.effects}
     if not all(fix.effects for fix in fixes):
         effects.discard(Effect.HARMLESS)
     return Fix(
-        "\n".join(steps),
+        "\n".join(fixes),
         *effects,
         requires=dict.fromkeys(required for fix in fixes for required in fix.requires),
         otherwise=next((fix.otherwise for fix in fixes if fix.otherwise), ""),
@@ -152,7 +146,7 @@ def _join_repair(steps: tuple[str, ...]) -> Fix:
     )
 
 
-def _join_steps(diagnose: tuple[str, ...], fix: tuple[str, ...]) -> str:
+def _join_steps(diagnose: tuple[str, ...], fix: tuple[Fix, ...]) -> Hint:
     """Return the steps as one hint, which is labelled if they are all of one kind."""
     if not fix:
         return Diagnose("\n".join(diagnose))
@@ -164,7 +158,7 @@ def _join_steps(diagnose: tuple[str, ...], fix: tuple[str, ...]) -> str:
     return hint
 
 
-def _split_hint(hint: str) -> dict[str, tuple[str, ...]]:
+def _split_hint(hint: Hint) -> dict[str, tuple[str, ...]]:
     """Return the steps of a hint as the attributes `diagnose` and `fix`."""
     lines = hint.split("\n")
     count = 0 if isinstance(hint, Fix) else getattr(hint, "diagnose_lines", len(lines))
@@ -255,14 +249,14 @@ class Finding(str):  # noqa: SLOT000
     observed: str = ""
     where: str = ""
     expected: str = ""
-    hint: str = ""
+    hint: Hint = NO_HINT
     cause: str = ""
     code: str = ""
     details: tuple[str, ...] = ()
     level: Level = Level.FAIL
     urgency: Urgency = Urgency.DEGRADED
     diagnose: tuple[str, ...] = ()
-    fix: tuple[str, ...] = ()
+    fix: tuple[Fix, ...] = ()
     symptom_of: tuple[str, ...] = ()
     may_be_effect: bool = False
     namespace: str = ""
@@ -335,7 +329,7 @@ class Finding(str):  # noqa: SLOT000
         changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
         if not notify:
             changes["notify"] = False
-        if isinstance(observed, Finding):
+        if isinstance(observed, Finding) and not isinstance(observed, FindingsMessage):
             return cls._from_parts(vars(observed), changes)
         return cls._from_parts({"observed": str.__str__(observed)}, changes)
 
@@ -343,8 +337,12 @@ class Finding(str):  # noqa: SLOT000
     def _from_parts(cls, inherited: Mapping[str, Any], changes: Mapping[str, Any]) -> Self:
         """Return the finding with these attributes, and the message that they make up."""
         parts = {name: getattr(Finding, name) for name in _PART_NAMES} | {**inherited, **changes}
+        # A user's check and a stored log give plain text.
+        if not isinstance(parts["hint"], Hint):
+            parts["hint"] = Hint(parts["hint"])
+        parts["fix"] = tuple(map(as_fix, parts["fix"]))
         if "hint" in changes:
-            given_steps = {name: changes[name] for name in ("diagnose", "fix") if name in changes}
+            given_steps = {name: parts[name] for name in ("diagnose", "fix") if name in changes}
         else:
             given_steps = {"diagnose": parts["diagnose"], "fix": parts["fix"]}
             if "diagnose" in changes or "fix" in changes:
@@ -367,8 +365,14 @@ class Finding(str):  # noqa: SLOT000
         # Returning self preserves the attributes when the finding is the text of an exception.
         return self
 
-    def copy_with(self, **changes: Any) -> Self:
+    def copy_with(
+        self, *, hint: str | None = None, fix: tuple[str, ...] | None = None, **changes: Any
+    ) -> Self:
         """Return a copy in which these attributes are replaced, also by empty values."""
+        if hint is not None:
+            changes["hint"] = hint
+        if fix is not None:
+            changes["fix"] = fix
         if unknown := changes.keys() - _PART_NAMES:
             raise TypeError(f"a finding has no attribute {min(unknown)!r}")
         return self._from_parts(vars(self), changes)
@@ -407,8 +411,10 @@ class ProvisionalFinding(Finding):
     """A finding that only says that a healthy state has not yet lasted long enough."""
 
 
-class FindingsMessage(str):  # noqa: SLOT000
+class FindingsMessage(Finding):
     """Several findings joined into one string, which the console can still list separately.
+
+    As a finding, it has no other part than `observed`, which is the whole text.
 
     Attributes:
         findings: The individual findings.
@@ -416,12 +422,19 @@ class FindingsMessage(str):  # noqa: SLOT000
         since: How long and how often the check was retried.
     """
 
-    findings: Findings = ()
+    findings: tuple[str, ...] = ()
     consequence = ""
     since = ""
 
-    def __str__(self) -> str:
-        return self
+    def __new__(cls, text: str = "") -> Self:
+        """Create the message. `format_findings` sets its attributes."""
+        message = str.__new__(cls, text)
+        message.observed = str.__str__(text)
+        return message
+
+    def copy_with(self, **changes: Any) -> Finding:  # type: ignore[override]
+        """Return the whole text as one finding, with these attributes."""
+        return Finding(self).copy_with(**changes)
 
 
 class Wait(Protocol):
@@ -464,8 +477,13 @@ def add_alternative(finding: Finding, step: str) -> Finding:
 
 def add_subjects(message: str, subjects: Iterable[Subject]) -> Finding:
     """Return the finding with these subjects, unless it names its own."""
-    finding = message if isinstance(message, Finding) else Finding(message)
+    finding = as_finding(message)
     return finding if finding.subjects else finding.copy_with(subjects=tuple(subjects))
+
+
+def as_finding(message: str) -> Finding:
+    """Return a finding unchanged, with its class, and plain text as a finding."""
+    return message if isinstance(message, Finding) else Finding(message)
 
 
 def get_level(finding: str) -> Level:
@@ -487,7 +505,7 @@ def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Fi
     by_level: dict[Level, dict[str, None]] = {level: {} for level in Level}
     for finding in findings:
         by_level[get_level(finding)][finding] = None
-    reasons = by_level[Level.UNKNOWN] | dict.fromkeys(inconclusive)
+    reasons = dict.fromkeys([*by_level[Level.UNKNOWN], *inconclusive])
     if reasons and not by_level[Level.FAIL]:
         raise InconclusiveError(format_findings(reasons))
     if not reasons:
@@ -496,13 +514,13 @@ def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Fi
     return tuple(_add_unchecked(failure, unchecked) for failure in by_level[Level.FAIL])
 
 
-def _add_unchecked(failure: str, unchecked: tuple[str, ...]) -> str:
+def _add_unchecked(failure: str, unchecked: tuple[str, ...]) -> Finding:
     """Return the same message with a record of what it hides, which an acceptance must know."""
     if isinstance(failure, FindingsMessage):
         message = copy(failure)
         message.findings = tuple(_add_unchecked(part, unchecked) for part in failure.findings)
         return message
-    finding = failure if isinstance(failure, Finding) else Finding(failure)
+    finding = as_finding(failure)
     return finding.copy_with(unchecked=finding.unchecked + unchecked)
 
 
@@ -570,29 +588,3 @@ def require_no_findings(findings: Findings, consequence: str = "") -> None:
     """
     if findings and (failures := combine_findings(findings, ())):
         raise CheckFailedError(format_findings(failures, consequence))
-
-
-def wait_for(check: Callable[[], Findings], wait: Wait, limits: Limits, description: str) -> None:
-    """Run a check and, if it fails, retry it until it passes or `limits.vip_settle` expires.
-
-    If the first attempt is inconclusive, it is not retried, because retrying does not make an
-    unreachable host respond.
-
-    Args:
-        check: Returns the current findings.
-        wait: Polls and shows progress on the terminal.
-        limits: Provides the timeout and the polling interval.
-        description: The awaited condition, for the terminal and for messages.
-
-    Raises:
-        CheckFailedError: The last attempt still had findings.
-        InconclusiveError: The first or the last attempt was inconclusive.
-    """
-    if check():
-        wait(
-            lambda: format_findings(check()),
-            not_,
-            within=limits.vip_settle,
-            every=limits.vip_poll,
-            description=description,
-        )

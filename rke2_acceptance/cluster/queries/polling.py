@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 import time
 from dataclasses import dataclass, field, replace
+from operator import not_
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from rke2_acceptance.cluster.inventory.limits import Seconds
@@ -343,3 +344,29 @@ def check_consistently(
     except CheckFailedError:
         return ()
     return tuple(format_findings([finding], "the state did not last") for finding in findings)
+
+
+def wait_for(check: Callable[[], Findings], wait: Wait, limits: Limits, description: str) -> None:
+    """Run a check and, if it fails, retry it until it passes or `limits.vip_settle` expires.
+
+    If the first attempt is inconclusive, it is not retried, because retrying does not make an
+    unreachable host respond.
+
+    Args:
+        check: Returns the current findings.
+        wait: Polls and shows progress on the terminal.
+        limits: Provides the timeout and the polling interval.
+        description: The awaited condition, for the terminal and for messages.
+
+    Raises:
+        CheckFailedError: The last attempt still had findings.
+        InconclusiveError: The first or the last attempt was inconclusive.
+    """
+    if check():
+        wait(
+            lambda: format_findings(check()),
+            not_,
+            within=limits.vip_settle,
+            every=limits.vip_poll,
+            description=description,
+        )

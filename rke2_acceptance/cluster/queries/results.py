@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.preamble import BUNDLED_COMMAND_SUFFIX
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.common.findings.repairs import Effect
@@ -263,7 +263,9 @@ def build_sudo_password_hint(account: str) -> Fix:
     )
 
 
-def _describe_obstacle(host: str, obstacle: str, hint: str, details: Sequence[str] = ()) -> Finding:
+def _describe_obstacle(
+    host: str, obstacle: str, hint: Hint, details: Sequence[str] = ()
+) -> Finding:
     """Return the finding for something that keeps all privileged commands from running."""
     observed = f"{host}: {obstacle}"
     finding = Finding(observed, where=host, details=details, hint=hint, cause=observed)
@@ -380,7 +382,7 @@ def _inconclusive_error(
     output: CommandResult,
     observed: str,
     detail: str,
-    hint: str,
+    hint: Hint,
     *,
     is_refusal: bool = False,
     code: str = "",

@@ -19,7 +19,7 @@ from urllib3 import HTTPHeaderDict, HTTPResponse
 
 from rke2_acceptance.cluster.inventory.limits import Seconds, format_timeout
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.kube.objects import (
     get_api_error_message,
     parse_response,
@@ -72,7 +72,7 @@ _HINTS_BY_STATUS: Final = {
     403: Diagnose(
         "the bastion's kubeconfig lacks permission: is it the administrator's (gate E.0)?"
     ),
-    429: "the API is busy: try again",
+    429: Hint("the API is busy: try again"),
 }
 _GENERAL_HINTS_BY_STATUS: Final = _HINTS_BY_STATUS | {
     401: Diagnose("the kubeconfig is not accepted: is it this cluster's?"),

@@ -186,3 +186,15 @@ def elide_middle(text: str, limit: int, head_percent: int = 40) -> str:
         return text
     head = limit * head_percent // 100
     return f"{text[:head]}…{text[head + 1 - limit :]}"
+
+
+def mentions_all(text: str, where: str) -> bool:
+    """Return whether the text mentions every name in the comma-separated list `where`.
+
+    A name that appears only as part of a path or of a longer name does not count.
+    """
+    names = filter(None, where.split(", "))
+    return all(
+        name in text and re.search(rf"(?<![\w/-]){re.escape(name)}(?![\w-])", text)
+        for name in names
+    )

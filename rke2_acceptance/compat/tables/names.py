@@ -135,6 +135,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "procedures.gates.f1": {"GATES": "F1_GATES"},
     "procedures.gates.done": {"Row": "Criterion"},
     "procedures.gates.gate": {"Each": "GateScope"},
+    "cluster.queries.findings": {"wait_for": "cluster.queries.polling:wait_for"},
     "cluster.inventory.document": {"read": "read_document"},
     "cluster.inventory.file": {"load": "load_inventory"},
     "cluster.inventory.ownership": {

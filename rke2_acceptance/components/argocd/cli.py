@@ -24,6 +24,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.json_models import JsonModel, convert_json
@@ -92,9 +93,9 @@ def build_argocd_command(cluster: Cluster, arguments: str) -> str:
     return f"{commands.build_path_prefix(cluster)}{kubeconfig} argocd {arguments} {forward}"
 
 
-def format_argocd_hint(cluster: Cluster, *arguments: str) -> str:
+def format_argocd_hint(cluster: Cluster, *arguments: str) -> Hint:
     """Return advice to run `argocd` with these arguments on the bastion."""
-    return f"on {cluster.admin_host}: {build_argocd_command(cluster, shlex.join(arguments))}"
+    return Hint(f"on {cluster.admin_host}: {build_argocd_command(cluster, shlex.join(arguments))}")
 
 
 def quote_error(message: str) -> str:

@@ -123,7 +123,7 @@ class ConfigMapEdit(JsonModel, frozen=True):
         return None
 
     @property
-    def manual_revert_hint(self) -> str:
+    def manual_revert_hint(self) -> Fix:
         """Return instructions for reverting the edit by hand."""
         return Fix(f"remove the trailing newline from data.{self.entry} of {self}")
 

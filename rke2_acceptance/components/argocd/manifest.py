@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, combine_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, combine_findings
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.results import (
     ParseError,
@@ -131,7 +131,7 @@ def check_argocd_manifest(pinned: Manifest | None, cluster: Cluster) -> Findings
         f"the manifest of Argo CD {get_pinned_argocd_version(cluster)}",
         get_manifest_path(cluster),
     )
-    hint = "apply nothing from it; is the checkout the reviewed one (E.0)?"
+    hint = Hint("apply nothing from it; is the checkout the reviewed one (E.0)?")
     build_finding = partial(Finding, where=cluster.admin_host, details=[path], hint=hint)
     if pinned is None:
         return (build_finding(f"{manifest} does not exist"),)

@@ -15,6 +15,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     combine_findings,
     format_findings,
 )
@@ -86,7 +87,7 @@ class ArgoCdRepository(Observer):
             return parse_repository_secrets(objects.parse_response(result, str))
         except ParseError as error:
             message = "the Secrets that register repositories cannot be read"
-            hint = "inspect their keys by hand, without printing a value"
+            hint = Hint("inspect their keys by hand, without printing a value")
             raise InconclusiveError(Finding(message, details=[str(error)], hint=hint)) from None
 
 

@@ -243,7 +243,7 @@ def check_pool_usable(
         yield Finding(
             f"the pool {excerpt(pool)} has reached its quota, so volumes would hang",
             diagnose=["on a Ceph host: ceph df detail"],
-            fix=["have Ceph's administrator raise the pool's quota"],
+            fix=[Fix("have Ceph's administrator raise the pool's quota")],
         )
     if flags := sorted(all_flags & _BLOCKING_FLAGS):
         yield Finding(

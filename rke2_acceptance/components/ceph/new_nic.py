@@ -13,7 +13,7 @@ from ipaddress import IPv4Interface
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
@@ -220,13 +220,13 @@ def require_attested_plan_digest(statement: Attestation, checked_plan: object) -
     """Raise `InconclusiveError` unless the attestation names the checked plan's SHA-256."""
     sha256 = checked_plan.get("sha256") if isinstance(checked_plan, dict) else None
     if not isinstance(sha256, str):
-        hint = f"{COMMAND.gates} --gate=F0.plan"
+        hint = Hint(f"{COMMAND.gates} --gate=F0.plan")
         raise InconclusiveError(Finding("no plan has been checked for this cluster yet", hint=hint))
     attested = set(re.findall(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", statement.text.lower()))
     if sha256 not in attested:
         message = f"the attestation by {statement.name} does not name the plan that F0.plan checked"
         details = [f"checked {sha256}", f"attested {', '.join(sorted(attested)) or 'no SHA-256'}"]
-        hint = "check which plan was applied, then attest again with its SHA-256"
+        hint = Hint("check which plan was applied, then attest again with its SHA-256")
         raise InconclusiveError(Finding(message, details=details, hint=hint))
 
 
@@ -280,7 +280,7 @@ def check_plan_adds_one_nic(
         problems.append(Finding(message, level=Level.WARN))
     if plan.errored:
         reason = "planning failed, or some changes were deferred"
-        hint: str = Fix("create a complete plan with -out")
+        hint: Hint = Fix("create a complete plan with -out")
         problems.append(
             Unknown(Finding("the plan is incomplete", details=[reason, plan.location], hint=hint))
         )
@@ -305,7 +305,9 @@ def check_plan_adds_one_nic(
         )
         problems += _check_new_address(addresses, network, cluster, attested_address)
         problems += _check_gateway_drift(plan, tofu, resource)
-    return collect_findings(problems, hint="do not apply; find out why, and plan again with -out")
+    return collect_findings(
+        problems, hint=Hint("do not apply; find out why, and plan again with -out")
+    )
 
 
 def _check_no_other_changes(plan: TofuPlan, gateway_resource: str) -> Problems:
@@ -340,7 +342,7 @@ def _describe_vm_mismatch(change: Change, gateway: Gateway) -> str:
 
 def _suggest_gateway_resource(
     plan: TofuPlan, gateway: Gateway, key: str, *, absent: bool
-) -> tuple[str, str]:
+) -> tuple[str, Hint]:
     """Return a detail line on the plan's resources, and a hint for correcting the inventory."""
     managed = [resource for resource in plan.changes if resource.mode == "managed"]
     likely = [resource.address for resource in managed if _looks_like_gateway(resource, gateway)]

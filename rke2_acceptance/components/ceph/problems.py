@@ -8,13 +8,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias
 
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Diagnose,
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     combine_findings,
-    get_level,
     reword,
 )
 from rke2_acceptance.cluster.queries.results import Unknown, format_exit_status, format_request
@@ -38,7 +39,7 @@ APPLY_GATEWAY_ROLE = Fix(
 _CHECK_PATH = Diagnose("check the monitor, F1.gw, F1.c and the return route from Ceph (F1.b)")
 
 
-def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> Findings:
+def collect_findings(problems: Problems, *, where: str = "", hint: Hint = NO_HINT) -> Findings:
     """Return the problems as findings with this location, and this hint if they have no repair.
 
     Warnings come last, and are left as they are.
@@ -50,11 +51,11 @@ def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> 
     warnings = [
         problem
         for problem in problems
-        if isinstance(problem, str) and get_level(problem) is Level.WARN
+        if isinstance(problem, Finding) and problem.level is Level.WARN
     ]
     failures = combine_findings(
         (
-            Finding(problem, where=where, hint="" if Finding(problem).fix else hint)
+            Finding(problem, where=where, hint=NO_HINT if Finding(problem).fix else hint)
             for problem in problems
             if isinstance(problem, str)
         ),
@@ -64,7 +65,7 @@ def collect_findings(problems: Problems, *, where: str = "", hint: str = "") -> 
 
 
 def collect_node_monitor_findings(
-    problems_by_pair: Sequence[tuple[str, object, Problems]], cluster: Cluster, hint: str = ""
+    problems_by_pair: Sequence[tuple[str, object, Problems]], cluster: Cluster, hint: Hint = NO_HINT
 ) -> Findings:
     """Return the problems of every node and monitor pair as findings located at the node.
 

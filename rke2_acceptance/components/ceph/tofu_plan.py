@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 from msgspec import UNSET, Meta, field
 
 from rke2_acceptance.cluster.queries.commands import build_path_prefix
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.host import files
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.cluster.queries.query import Observer, Query, Uncached, query
@@ -149,7 +149,7 @@ class TofuPlans(Observer):
         if parse_stdout(require_success((yield Uncached(digest))), files.parse_sha256sum) != sha256:
             message = f"{tofu.plan} was replaced while it was being read"
             raise InconclusiveError(
-                Finding(message, where=host, hint="wait until no one is running tofu plan")
+                Finding(message, where=host, hint=Hint("wait until no one is running tofu plan"))
             )
         return plan
 

@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Label
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Hint
 from rke2_acceptance.cluster.queries.host.clocks import build_clock_request, read_clock_skew
 from rke2_acceptance.cluster.queries.identities import identify, identify_pod
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
@@ -257,7 +257,7 @@ def check_no_new_drops(
                     where=sanitize(node, _MAX_NAME_LENGTH),
                     details=[f"the reason is {excerpt(reason)}"],
                     identity=[f"Cilium dropped packets on {node}: {reason}"],
-                    hint="the counters are in the evidence; for more: cilium sysdump",
+                    hint=Hint("the counters are in the evidence; for more: cilium sysdump"),
                 )
 
 

@@ -17,7 +17,7 @@ from msgspec import Meta, field
 
 from rke2_acceptance.cluster.queries import commands
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Wait
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Hint, Wait
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.json_models import (
     Count,
@@ -429,7 +429,7 @@ def check_flows_observed(flows: Flows, registered: NodeList) -> Findings:
             f"the flows come from {excerpt(identified[0].node)}, which is not a registered node"
         )
         raise InconclusiveError(
-            Finding(message, hint="check which cluster `operations.kubeconfig` points to")
+            Finding(message, hint=Hint("check which cluster `operations.kubeconfig` points to"))
         )
     if not flows.flows:
         hint = f"{SHOW_CILIUM_CONFIG} | grep enable-hubble"

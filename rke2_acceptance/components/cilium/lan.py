@@ -13,10 +13,12 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Diagnose,
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     Wait,
     combine_findings,
@@ -62,7 +64,7 @@ _ENABLE_HEALTH_CHECKING: Final = Fix(
     Effect.CHANGES_ETCD,
     Effect.STOPS,
 )
-_NOT_LISTENING_HINT: Final = (
+_NOT_LISTENING_HINT: Final = Hint(
     "nothing listens on that port: is that node's agent Ready, is `enable-hubble` true?"
 )
 
@@ -348,7 +350,7 @@ def check_tunnel_in_use(tunnel: TunnelResult, cluster: Cluster) -> Findings:
         reason = next(_list_inconclusive_reasons(lan, cluster), "")
     if findings or not reason:
         return findings
-    brief = Finding(reason).copy_with(hint="")
+    brief = Finding(reason).copy_with(hint=NO_HINT)
     return (Finding(f"the tunnel was not checked between all nodes: {brief}", level=Level.WARN),)
 
 
@@ -428,7 +430,7 @@ def _list_pending_probes(lan: LanConnectivity) -> Iterator[Finding]:
     """Yield a message for each probe whose first result an agent has yet to publish."""
     for source, target, probe in lan.iter_probes():
         build_finding = partial(
-            Finding, where=source, hint="wait for its next probe", may_be_effect=True
+            Finding, where=source, hint=Hint("wait for its next probe"), may_be_effect=True
         )
         if probe is None:
             yield build_finding(f"the agent does not know {target} yet")

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.finding_catalog import get_repair
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, reword
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Hint, reword
 from rke2_acceptance.cluster.queries.identities import identify
 from rke2_acceptance.cluster.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.cluster.queries.ownership import format_run_scoped_name
@@ -173,7 +173,7 @@ def require_reachable_without_policy(attempt: WgetAttempt, server: str) -> None:
     """
     if attempt.reachability != Reachability.REACHED:
         message = "the baseline failed: the probe cannot reach the server even without a policy"
-        hint = "check DNS (D2.dns), the service's endpoints, and the pods of the CNI"
+        hint = Hint("check DNS (D2.dns), the service's endpoints, and the pods of the CNI")
         causes = [Cause.COREDNS, "D2.dns"] if attempt.reachability is Reachability.OTHER else []
         raise InconclusiveError(
             Finding(
@@ -196,7 +196,7 @@ def check_probe_times_out(attempt: WgetAttempt, server: str, cni: Cni = Cni.CILI
     """
     if attempt.reachability is Reachability.OTHER:
         message = "with the policy the probe fails, but not with a timeout: a drop is not proved"
-        hint = "check DNS (D2.dns), and the wget of the inventory's image `netpol_probe`"
+        hint = Hint("check DNS (D2.dns), and the wget of the inventory's image `netpol_probe`")
         finding = Finding(message, details=[f"http://{server}: {attempt.message}"], hint=hint)
         raise InconclusiveError(identify(finding, [attempt.message]))
     if attempt.reachability is Reachability.REACHED:
@@ -238,7 +238,7 @@ def require_policy_drop(flows: Flows, pod: ExecTarget) -> None:
             *flows.gaps,
         ]
         message = "the probe timed out, but Hubble shows no flow that the policy dropped"
-        finding = Finding(message, details=details, hint="check Hubble itself (D2.hubble)")
+        finding = Finding(message, details=details, hint=Hint("check Hubble itself (D2.hubble)"))
         raise InconclusiveError(identify(finding, [details[0], *flows.missing_nodes]))
 
 

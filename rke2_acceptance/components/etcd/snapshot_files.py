@@ -355,7 +355,7 @@ def check_bastion_is_not_server(cluster: Cluster) -> Findings:
     """Return a finding if the bastion, which stores the copy, is also a server."""
     target = require_setting(cluster.bastion, "bastion")
     return tuple(
-        f"{target.name} is {node.name}, a server: a copy there would be lost with it"
+        Finding(f"{target.name} is {node.name}, a server: a copy there would be lost with it")
         for node in cluster.control_planes
         if target.name == node.name or target.lan_address == node.address
     )

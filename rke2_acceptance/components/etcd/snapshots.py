@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.commands import RKE2
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.custom_resources import SnapshotFile
@@ -293,7 +293,7 @@ def check_snapshot_saved(result: SaveResult) -> Findings:
     """
     host, details = result.node, [excerpt(result.error_message)]
     observed = f"`etcd-snapshot save` exited with status {result.rc}"
-    hint: str = Diagnose(
+    hint: Hint = Diagnose(
         f"on {host}: sudo df {RKE2_DATA_DIR}; sudo journalctl -u rke2-server -n 50"
     )
     if result.rc == 0:

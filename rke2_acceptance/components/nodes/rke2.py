@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.cluster.queries.commands import RKE2_CONFIG
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Diagnose,
     Finding,
     Findings,
     Fix,
+    Hint,
     check_all,
     combine_findings,
 )
@@ -90,7 +92,7 @@ class AppliedServers:
         return dict(self.unknown).get(name)
 
     def combine_node_findings(
-        self, findings_by_node: Mapping[str, Iterable[str]], inconclusive: list[str], hint: str
+        self, findings_by_node: Mapping[str, Iterable[str]], inconclusive: Iterable[str], hint: Hint
     ) -> Findings:
         """Merge the findings of all nodes, adding the node's name, and the hint if one has no fix.
 
@@ -107,7 +109,7 @@ class AppliedServers:
                 ),
             )
         findings = [
-            Finding(finding, where=name, hint="" if Finding(finding).fix else hint)
+            Finding(finding, where=name, hint=NO_HINT if Finding(finding).fix else hint)
             for name in findings_by_node
             for finding in findings_by_node[name]
         ]

@@ -89,7 +89,7 @@ class Rollouts(Observer):
 
 def check_rollout_complete(rollout: Rollout, cluster: Cluster) -> Findings:
     """Return findings unless all pods are up to date and run the same, pinned version."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     build_finding = partial(
         Finding, hint=Diagnose(f"kubectl -n {SYSTEM_NAMESPACE} get daemonsets -o wide")
     )

@@ -11,7 +11,14 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Cluster, Label, Node
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, add_subjects
+from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
+    Diagnose,
+    Finding,
+    Findings,
+    Hint,
+    add_subjects,
+)
 from rke2_acceptance.cluster.queries.identities import identify, identify_pod, identify_pod_state
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.pods import PodList, parse_selected_pods
@@ -75,7 +82,7 @@ class Component:
     name: str
     label: Label
     min_pods: int
-    hint: str
+    hint: Hint
     subjects: tuple[Subject, ...] = ()
 
     @property
@@ -88,7 +95,7 @@ def _build_component(name: str, selector: str, owner: str, min_pods: int = 1) ->
     """Describe a kube-system component by its label selector and owning workload."""
     label = Label(*selector.split("="))
     workload = Subject(Kind.WORKLOAD, f"{SYSTEM_NAMESPACE}/{owner.rsplit(maxsplit=1)[-1]}")
-    return Component(name, label, min_pods, f"{_KUBECTL} describe {owner}", (workload,))
+    return Component(name, label, min_pods, Hint(f"{_KUBECTL} describe {owner}"), (workload,))
 
 
 _COREDNS_DEPLOYMENT = "deployment rke2-coredns-rke2-coredns"
@@ -104,7 +111,9 @@ CILIUM_OPERATOR = _build_component(
 )
 HUBBLE_RELAY = _build_component("Hubble relay", "k8s-app=hubble-relay", "deployment hubble-relay")
 CILIUM_AGENT = _build_component("Cilium agent", "k8s-app=cilium", "daemonset cilium")
-_KUBE_PROXY_HINT = "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
+_KUBE_PROXY_HINT = Hint(
+    "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
+)
 KUBE_PROXY = Component("kube-proxy", Label("component", "kube-proxy"), 1, _KUBE_PROXY_HINT)
 # These are the chart's labels. The runbook selects both kinds of pod with app=ceph-csi-rbd.
 _RBD_CHART_NAME = "ceph-csi-rbd"
@@ -112,7 +121,7 @@ CEPH_CSI = Component(
     "Ceph CSI",
     Label("app", _RBD_CHART_NAME),
     1,
-    f"helm -n {SYSTEM_NAMESPACE} status {_RBD_CHART_NAME}",
+    Hint(f"helm -n {SYSTEM_NAMESPACE} status {_RBD_CHART_NAME}"),
 )
 CSI_PROVISIONER = _build_component(
     "CSI provisioner", "component=provisioner", f"deploy {_RBD_CHART_NAME}-provisioner"
@@ -178,7 +187,7 @@ def check_pods_ready(pods: Iterable[Pod], name: str) -> Findings:
 
 
 def check_one_ready_pod_on_each(
-    pods: Sequence[Pod], name: str, nodes: Iterable[Node], hint: str = ""
+    pods: Sequence[Pod], name: str, nodes: Iterable[Node], hint: Hint = NO_HINT
 ) -> Findings:
     """Return a finding for each node that does not have exactly one of the pods, Ready.
 
@@ -265,7 +274,7 @@ def _build_no_pods_finding(component: Component) -> Finding:
 
 
 def _check_one_ready_pod(
-    pods: Iterable[Pod], component: str, node: str, hint: str
+    pods: Iterable[Pod], component: str, node: str, hint: Hint
 ) -> Iterator[Finding]:
     """Yield a finding unless the component has exactly one pod on the node, and it is Ready."""
     node_pods = [pod for pod in pods if pod.node == node]
@@ -284,7 +293,7 @@ def _check_one_ready_pod(
             f"`{sanitize(pod.name, _MAX_TEXT_LENGTH)}` ({format_pod_state(pod)})"
             for pod in node_pods
         ]
-        hint = f"{_KUBECTL} get pods --field-selector spec.nodeName={node} -o wide"
+        hint = Hint(f"{_KUBECTL} get pods --field-selector spec.nodeName={node} -o wide")
         finding = Finding(
             observed, where=node, expected="expected one", details=details, hint=Diagnose(hint)
         )

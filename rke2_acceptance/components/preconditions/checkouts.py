@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Hint,
     Level,
     check_all,
     combine_findings,
@@ -392,7 +393,7 @@ def list_untracked_file_warnings(checkout: Checkout | NoCheckout | Unknown) -> F
     if not isinstance(checkout, Checkout) or isinstance(checkout.changes, Unknown):
         return ()
     lines = filter(_is_stray_file, checkout.changes)
-    hint = "move them away before phases F and G, which need a clean checkout"
+    hint = Hint("move them away before phases F and G, which need a clean checkout")
     return _warn_about_untracked_files(checkout.location, lines, hint)
 
 
@@ -404,14 +405,16 @@ def allow_untracked_files(checkout: CheckoutT) -> tuple[CheckoutT | Checkout, Fi
     if not isinstance(checkout, Checkout) or isinstance(checkout.changes, Unknown):
         return checkout, ()
     lines = filter(_is_untracked, checkout.changes)
-    hint = "commit or remove them before you run Ansible or OpenTofu there, which may load them"
+    hint = Hint(
+        "commit or remove them before you run Ansible or OpenTofu there, which may load them"
+    )
     warnings = _warn_about_untracked_files(checkout.location, lines, hint)
     tracked = checkout.tracked_changes
     return replace(checkout, changes=tracked, applied_changes=tracked), warnings
 
 
 def _warn_about_untracked_files(
-    location: CheckoutLocation, status_lines: Iterable[str], hint: str
+    location: CheckoutLocation, status_lines: Iterable[str], hint: Hint
 ) -> Findings:
     """Return a warning that lists these untracked files, if there are any."""
     paths = [line.removeprefix(_UNTRACKED_PREFIX) for line in status_lines]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, combine_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, combine_findings
 from rke2_acceptance.cluster.queries.host import files
 from rke2_acceptance.cluster.queries.host.files import FileStat, quote_path
 from rke2_acceptance.cluster.queries.host.git import build_git_command, parse_git_boolean
@@ -146,7 +146,7 @@ def _starts_with_hex(result: CommandResult) -> bool:
     """Return whether the `grep -c` result shows that the token starts with 32 hex digits."""
     if result.stderr_lines:
         # The exit status of a pipeline does not show that its first command failed.
-        details, hint = [stderr_reason(result)], "run this as the account that owns it"
+        details, hint = [stderr_reason(result)], Hint("run this as the account that owns it")
         raise InconclusiveError(
             Finding("the token cannot be read", where=WORKSTATION, details=details, hint=hint)
         )
@@ -185,7 +185,7 @@ def _check_token_properties(token_file: TokenFile) -> Iterator[str]:
         message = f"the join token is a {excerpt(facts.kind)}"
         yield Finding(message, expected="must be a regular file", hint=_TOKEN_IN_USE_HINT)
     if not isinstance(facts, Unknown) and facts.mode != 0o600:
-        hint: str = Fix(f"tell the lead, then run: chmod 600 {quote_path(token_file.path)}")
+        hint: Hint = Fix(f"tell the lead, then run: chmod 600 {quote_path(token_file.path)}")
         yield Finding(
             f"the join token has mode {facts.mode:04o}", expected="must be 0600", hint=hint
         ).copy_with(shows=Cause.EXPOSED_KEY if facts.mode & 0o044 else "")
@@ -205,7 +205,7 @@ def _check_token_properties(token_file: TokenFile) -> Iterator[str]:
     if token_file.ignored is False:
         yield Finding("Git does not ignore the join token", hint=Fix("add it to .gitignore"))
     if token_file.tracked is True:
-        hint = "treat the token as exposed, and tell the lead"
+        hint = Hint("treat the token as exposed, and tell the lead")
         yield Finding(
             "Git tracks or once tracked the join token, by this name or another", hint=hint
         ).copy_with(shows=Cause.EXPOSED_KEY)

@@ -10,7 +10,7 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, combine_findings
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint, combine_findings
 from rke2_acceptance.cluster.queries.known_causes import load_known_lines, normalize_line
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt
@@ -46,7 +46,7 @@ _NUMBERS_AND_IDS: Final = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]{8,}\b|\d+", re.IGN
 _ERROR_KEY_LENGTH = 160
 _POLL_COUNT: Final = 10
 """How many times the logs are read again while waiting for errors to stop."""
-_STOP_HINT = "STOP, do not restore again; only the lead may choose among the recovery options"
+_STOP_HINT = Hint("STOP, do not restore again; only the lead may choose among the recovery options")
 _ParsedLines: TypeAlias = "list[tuple[str, LogEntry, LogLine]]"
 
 
@@ -124,7 +124,7 @@ def _parse_lines(journal: Journal) -> _ParsedLines:
 
 def _check_no_damage_or_restart(
     journal: Journal, lines: _ParsedLines, limits: Limits, initial_restarts: int
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield a finding for a restart, each kind of corruption or crash, and failures to start."""
     if journal.restarts != initial_restarts:
         detail = f"NRestarts is {journal.restarts}, it was {initial_restarts} at the start"
@@ -180,7 +180,7 @@ def _check_no_log_gaps(journal: Journal, limits: Limits) -> Iterator[str]:
         yield f"journald dropped lines ({excerpt(text)}): a crash may be among them"
 
 
-def _check_start_failures_ended(journal: Journal, limits: Limits) -> Iterator[str]:
+def _check_start_failures_ended(journal: Journal, limits: Limits) -> Iterator[Finding]:
     """Yield a finding if `failed to start` recurs for longer than the runbook allows."""
     for entries in _group_by_start(journal):
         failures = [entry for entry in entries if _START_FAILURE.search(entry.text or "")]
@@ -234,7 +234,7 @@ def _list_inconclusive_reasons(
 
 def _check_errors_stopped(
     journal: Journal, lines: _ParsedLines, quiet_seconds: float
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield a finding for each kind of error that was logged in the last `quiet_seconds`.
 
     Errors that differ only in numbers and IDs count as one kind. `failed to start` is an error at

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, check_all
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint, check_all
 from rke2_acceptance.cluster.queries.host.machine import SERVER_DB_DIR, Machines
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import HostCommand
@@ -156,7 +156,7 @@ def _list_rke2_variables(files: Iterable[PrivateFile]) -> frozenset[str]:
 
 def _build_review_findings(host: str, problems: Iterable[str]) -> Findings:
     """Turn problems that forbid a restore into findings that ask for a configuration review."""
-    hint = "do not begin; have the configuration reviewed"
+    hint = Hint("do not begin; have the configuration reviewed")
     return tuple(Finding(problem, where=host, hint=hint) for problem in problems)
 
 
@@ -314,7 +314,7 @@ def _check_runs_etcd(node: Node) -> Findings:
         "it does not run etcd",
         where=node.name,
         expected="expected etcd on every server, because each must rejoin as a voting member",
-        hint="do not run this drill on servers with split roles",
+        hint=Hint("do not run this drill on servers with split roles"),
     )
     return (finding,)
 
@@ -407,7 +407,7 @@ def check_space_for_databases(
     ]
     if not sizes:
         observed = "no etcd member reports its database size"
-        raise InconclusiveError(Finding(observed, hint="check etcd's status (F6-1)"))
+        raise InconclusiveError(Finding(observed, hint=Hint("check etcd's status (F6-1)")))
     needed = int(max(sizes) * cluster.limits.free_space_factor)
     return tuple(
         finding

@@ -14,7 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Hint
 from rke2_acceptance.cluster.queries.host.files import is_file_missing
 from rke2_acceptance.cluster.queries.host.machine import SERVER_DB_DIR
 from rke2_acceptance.cluster.queries.log_lines import LogLevel, parse_log_line
@@ -233,7 +233,7 @@ def evaluate_reset(run: ResetRun, moved_to: str = "") -> ResetVerdict:
             _describe_database(DB_STATE_UNKNOWN, moved_to),
         ]
         raise InconclusiveError(
-            Finding(observed, where=run.node, details=details, hint="start nothing")
+            Finding(observed, where=run.node, details=details, hint=Hint("start nothing"))
         )
     logged_success = any(is_reset_success_line(line) for line in run.lines)
     if progress in {UnitProgress.WAITING, UnitProgress.RUNNING}:
@@ -280,7 +280,7 @@ def _describe_failure(run: ResetRun, moved_to: str, *, logged_success: bool) -> 
         f"{cause}; {_describe_database(database, moved_to)}",
         where=run.node,
         details=[f"the reset on {run.node} {exit_description}", last_error],
-        hint="start nothing, never repeat it blindly",
+        hint=Hint("start nothing, never repeat it blindly"),
     )
 
 

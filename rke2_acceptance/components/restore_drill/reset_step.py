@@ -6,6 +6,7 @@ import shlex
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.commands import RKE2
+from rke2_acceptance.cluster.queries.findings import Finding, Findings
 from rke2_acceptance.cluster.queries.milestones import RESET
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
@@ -120,14 +121,14 @@ class ResetStep:
         limit = self._context.cluster.limits.cluster_reset
         verdict = ResetVerdict(ResetState.RUNNING, "it has not been observed yet")
 
-        def still_running() -> tuple[str, ...]:
+        def still_running() -> Findings:
             nonlocal verdict
             verdict = evaluate_reset(self._fetch_reset_run())
             if verdict.state is not ResetState.RUNNING:
                 # Read again: the output may have been read just before the exit, and the state just
                 # after.
                 verdict = evaluate_reset(self._fetch_reset_run())
-            return (verdict.reason,) if verdict.state is ResetState.RUNNING else ()
+            return (Finding(verdict.reason),) if verdict.state is ResetState.RUNNING else ()
 
         self._context.wait_until_passes(still_running, "the reset ends", within=limit)
         return verdict

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.assertions import get_error_message
-from rke2_acceptance.cluster.queries.findings import Finding, check_all, format_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Hint, check_all, format_findings
 from rke2_acceptance.cluster.queries.host.machine import SERVER_DB_DIR, Machines
 from rke2_acceptance.cluster.queries.kube.pods import Pods
 from rke2_acceptance.cluster.queries.milestones import RESTORED
@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.units import ServerServices
 
 _FROZEN_HEADING = "FROZEN, touch nothing, do NOT retry"
-_RECOVERY_HINT = (
+_RECOVERY_HINT = Hint(
     "the runbook's recovery options (F6-3, 'Only documented, version-supported recovery', 1 to 4) "
     "are the lead's decision; a normal start can bring up an empty cluster that reports ok"
 )
@@ -289,7 +289,7 @@ class RestoreDrill:
         if self.old_member_names:
             return ()
         observed = "no server listed etcd's members, so the restore was not started"
-        raise InconclusiveError(Finding(observed, hint="check etcd's status (F6-1)"))
+        raise InconclusiveError(Finding(observed, hint=Hint("check etcd's status (F6-1)")))
 
     def _describe_expected_impact(self) -> list[str]:
         """Return the lines that tell the operator what the etcd restore will disrupt."""

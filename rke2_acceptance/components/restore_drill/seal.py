@@ -57,7 +57,7 @@ def format_printed_command(subcommand: str, run: str, node: Node) -> str:
     return sudo + build_seal_command(subcommand, run, shlex.quote(node.name))
 
 
-def format_manual_unseal_hint(cluster: Cluster, run: str) -> str:
+def format_manual_unseal_hint(cluster: Cluster, run: str) -> Fix:
     """Return the instructions for starting all servers by hand if the reset never began."""
     first = cluster.first_control_plane
     return Fix(

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from msgspec import Meta
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, check_all
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Hint, check_all
 from rke2_acceptance.cluster.queries.host.machine import (
     SERVER_DB_DIR,
     EtcdRemnants,
@@ -119,7 +119,7 @@ def check_runtime_matches_api(
 
 def _build_stop_finding(observed: str, *details: str, where: str = "") -> Finding:
     """Return a finding that tells the operator to stop and use the recovery options."""
-    hint = "STOP, start nothing more; runbook F6-3, recovery options"
+    hint = Hint("STOP, start nothing more; runbook F6-3, recovery options")
     return Finding(observed, where=where, details=details, hint=hint)
 
 
@@ -129,7 +129,7 @@ def check_both_markers_exist(first: Marker | None, second: Marker | None) -> Fin
     If a marker is already missing, its absence after the restore proves nothing.
     """
     return tuple(
-        Finding(f"marker {number} is gone before the restore", hint="find out who removed it")
+        Finding(f"marker {number} is gone before the restore", hint=Hint("find out who removed it"))
         for number, marker in ((1, first), (2, second))
         if marker is None
     )

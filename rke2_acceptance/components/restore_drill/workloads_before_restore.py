@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, check_all
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint, check_all
 from rke2_acceptance.cluster.queries.kube import kubectl as kube
 from rke2_acceptance.cluster.queries.kube.model import Object, parse_list, require_fields
 from rke2_acceptance.cluster.queries.kube.namespaces import NamespaceObject
@@ -34,7 +34,7 @@ The CIS profile exempts others (`cis-operator-system`, `tigera-operator`) from p
 does not create them.
 """
 
-_IN_USE_HINT = (
+_IN_USE_HINT = Hint(
     "no drill stops the servers of such a cluster, whatever the options; C.6 stops one server, "
     "`backup verify` tests a snapshot, and `restore` restores one"
 )

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.cluster.queries import json_models
 from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.kube import kubectl as kube
 from rke2_acceptance.cluster.queries.ownership import (
     RUN_LABEL_KEY,
@@ -264,22 +264,22 @@ def check_secret_encrypted(stored: StoredSecret) -> Findings:
     # No colon may follow a Secret's name, because redaction would hide the text after it.
     name, details = f"Secret {stored.secret}", [format_stored_prefix(stored)]
     if stored.is_plaintext:
-        hint = "create no further Secret, and find out why encryption does not reach etcd"
+        hint = Hint("create no further Secret, and find out why encryption does not reach etcd")
         return (Finding(f"etcd stores {name} as PLAINTEXT", details=details, hint=hint),)
     if stored.before is None or stored.after is None:
-        hint = "create it as the runbook says, and check it immediately"
+        hint = Hint("create it as the runbook says, and check it immediately")
         raise InconclusiveError(Finding(f"{name} does not exist", hint=Fix(hint)))
     if stored.before != stored.after:
         details = [
             f"UID {version.uid}, resourceVersion {version.version}"
             for version in (stored.before, stored.after)
         ]
-        hint = "wait until it stops changing"
+        hint = Hint("wait until it stops changing")
         raise InconclusiveError(
             Finding(f"{name} was changed while it was read", details=details, hint=hint)
         )
     if stored.raw.storage_format is StorageFormat.EMPTY:
-        hint = f"look for /registry/secrets/{stored.secret} with etcdctl"
+        hint = Hint(f"look for /registry/secrets/{stored.secret} with etcdctl")
         raise InconclusiveError(Finding(f"{name} has no value in etcd", hint=Diagnose(hint)))
     if stored.raw.storage_format is StorageFormat.OTHER:
         message = "what etcdctl printed for the Secret is neither aescbc, secretbox nor plaintext"
@@ -344,7 +344,7 @@ def require_encryption_checked_first(
             "the log has no check (i) that passed before",
             "do not delete it, it may be in use",
         ]
-        hint = "if check (i) was recorded elsewhere, state where with --attest and --operator"
+        hint = Hint("if check (i) was recorded elsewhere, state where with --attest and --operator")
         raise InconclusiveError(
             Finding(message, details=details, hint=hint, code=FindingCode.ATTESTATION_REJECTED)
         )
@@ -354,7 +354,7 @@ def require_encryption_checked_first(
     ):
         details = ["after a check (i) that failed, and none passed in between"]
         raise InconclusiveError(
-            Finding(message, details=details, hint="the lead decides how it is replaced")
+            Finding(message, details=details, hint=Hint("the lead decides how it is replaced"))
         )
 
 

@@ -239,7 +239,7 @@ class SharedStopFile:
 
 def build_cleanup_stop_finding(
     credential: Credential, stored: StoredSecret, deletion_message: str
-) -> str:
+) -> Finding:
     """Build the CLEANUP STOP finding, with the runbook's steps as its hint.
 
     `deletion_message` is empty if no deletion was authorized.

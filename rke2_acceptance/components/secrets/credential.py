@@ -15,7 +15,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.milestones import SETTLED
 from rke2_acceptance.cluster.queries.query import NotQueried
 from rke2_acceptance.cluster.queries.requests import (
@@ -303,7 +303,7 @@ class CredentialCleanup:
         except InconclusiveError as error:
             headline = f"{credential.gate}: the CLEANUP STOP could not be saved on the bastion"
             for line in format_notes(
-                headline, error, hint="tell the other operators about the stop"
+                headline, error, hint=Hint("tell the other operators about the stop")
             ):
                 self.notify(line)
 

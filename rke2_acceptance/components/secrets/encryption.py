@@ -329,7 +329,7 @@ def check_servers_agree(encryption: ClusterEncryption, cluster: Cluster) -> Find
     )
 
 
-def _check_hash_annotations(encryption: ClusterEncryption, cluster: Cluster) -> Iterator[str]:
+def _check_hash_annotations(encryption: ClusterEncryption, cluster: Cluster) -> Iterator[Finding]:
     """Yield findings if a server lacks the config hash annotation, or the hashes differ."""
     if isinstance(encryption.registered, Unknown):
         return

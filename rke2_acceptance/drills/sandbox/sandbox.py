@@ -12,10 +12,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from rke2_acceptance.cluster.inventory.drill_targets import list_workload_nodes
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Diagnose,
     Finding,
     Findings,
     Fix,
+    Hint,
     Wait,
     format_findings,
 )
@@ -184,7 +186,7 @@ def _describe_termination(pod: Pod) -> str:
 
 def _explain_scheduled_pod(pod: Pod, image: str) -> str:
     """Explain why a pod that is bound to a node is not Ready."""
-    hint: str = Diagnose(f"kubectl describe node {shlex.quote(sanitize(str(pod.node), 253))}")
+    hint: Hint = Diagnose(f"kubectl describe node {shlex.quote(sanitize(str(pod.node), 253))}")
     if not pod.accepted_by_kubelet or not pod.containers:
         return Finding(
             f"the kubelet reports no status for "
@@ -367,9 +369,11 @@ class Sandbox:
                 )
             )
         if result.status != HTTPStatus.CREATED:
-            hint = ""
+            hint = NO_HINT
             if result.status == HTTPStatus.FORBIDDEN:
-                hint = "check the RBAC role, quota or admission policy that the API's error names"
+                hint = Hint(
+                    "check the RBAC role, quota or admission policy that the API's error names"
+                )
             details = [describe_change_failure(result)]
             raise InconclusiveError(
                 Finding(f"the API refused to create {item}", details=details, hint=hint)

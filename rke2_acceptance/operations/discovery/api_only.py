@@ -9,7 +9,7 @@ from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.kube.lists import read_pages, request_list
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
@@ -119,7 +119,7 @@ def _require_a_listed_node(cluster: Cluster, reported: Sequence[RegisteredNode])
         Finding(
             f"the kubeconfig leads to another cluster than the inventory of {cluster.name}",
             details=["none of its Nodes has the name and the address of a node in the inventory"],
-            fix=["Choose another context, or leave out --inventory."],
+            fix=[Fix("Choose another context, or leave out --inventory.")],
         )
     )
 
@@ -153,7 +153,7 @@ def _require_rke2(reported: Sequence[RegisteredNode]) -> None:
             observed,
             details=[detail],
             diagnose=["kubectl config get-contexts", "kubectl get nodes -o wide"],
-            fix=["If you meant another cluster, choose its context with --context."],
+            fix=[Fix("If you meant another cluster, choose its context with --context.")],
         )
     )
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Finding,
     Findings,
     Level,
@@ -184,7 +185,7 @@ def assess(
 
 def _format_note(label: str, finding: Finding) -> str:
     """Return a finding as one line, without its advice."""
-    return sanitize(f"{label}: {finding.copy_with(hint='')}", _MAX_NOTE_LENGTH)
+    return sanitize(f"{label}: {finding.copy_with(hint=NO_HINT)}", _MAX_NOTE_LENGTH)
 
 
 def check_for_drill(

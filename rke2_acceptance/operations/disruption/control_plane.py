@@ -8,6 +8,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Hint,
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.host.units import Units, format_unit_hint, get_rke2_unit_name
@@ -60,7 +61,9 @@ def check_no_outage(ctx: Context, disruption: Disruption) -> Query[Findings]:
     finding = Finding(
         f"the Kubernetes API will be down while {disruption.node.name} restarts, because {reason}",
         where=disruption.node.name,
-        hint="to acknowledge the outage, repeat the command with --accept='next.outage: REASON'",
+        hint=Hint(
+            "to acknowledge the outage, repeat the command with --accept='next.outage: REASON'"
+        ),
     )
     return (finding,)
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from rke2_acceptance.cluster.inventory.access import not_checked_because
 from rke2_acceptance.cluster.inventory.limits import format_timeout
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.kube.objects import (
     NOT_FORWARDED_CAUSE,
     SLOW_RESPONSE_CAUSE,
@@ -79,7 +79,11 @@ def is_target_silent(ctx: HealthContext, result: Result) -> bool:
         Finding(
             f"{SLOW_RESPONSE_CAUSE} to check kubelets or webhooks through it",
             details=[f"a proxied request timed out after {format_timeout(timeout)}", observed],
-            fix=["raise that limit in an inventory, or run the checks from closer to the cluster"],
+            fix=[
+                Fix(
+                    "raise that limit in an inventory, or run the checks from closer to the cluster"
+                )
+            ],
             cause=SLOW_RESPONSE_CAUSE,
         )
     )

@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.inventory.health_checks import (
 )
 from rke2_acceptance.cluster.queries.context import WARNINGS, Context, collect_findings
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Finding,
     Findings,
     Level,
@@ -98,7 +99,9 @@ def _record_and_require_pass(findings: Sequence[Finding], facts: dict[str, Any])
     for key, level in ((WARNINGS, Level.WARN), ("findings", Level.FAIL)):
         messages = [
             # Whoever waived a finding needs no advice about it.
-            sanitize(finding.copy_with(hint="") if finding.waived else finding, _MAX_TEXT_LENGTH)
+            sanitize(
+                finding.copy_with(hint=NO_HINT) if finding.waived else finding, _MAX_TEXT_LENGTH
+            )
             for finding in findings
             if finding.level is level
         ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -32,8 +32,8 @@ def describe_removal(check: str, subject: str, reason: str, failures: Iterable[F
         urgency=Urgency.AT_RISK,
         details=tuple(f"earlier: {failure.headline}" for failure in failures),
         fix=(
-            "If the cluster should have this part, repair it, and list it in any inventory.",
-            "If it was removed on purpose, run the checks again. This is reported only once.",
+            Fix("If the cluster should have this part, repair it, and list it in any inventory."),
+            Fix("If it was removed on purpose, run the checks again. This is reported only once."),
         ),
         cause=reason,
     )

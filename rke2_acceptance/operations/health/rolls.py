@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from rke2_acceptance.cluster.queries.context import VALUES, Context, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.cluster.queries.kube.lists import get_objects
 from rke2_acceptance.cluster.queries.kube.model import Reference
@@ -220,7 +220,9 @@ def check_roll_age(ctx: _Context) -> Iterator[Finding]:
             urgency=Urgency.AT_RISK,
             expected=f"expected it to end within {limit / 3600:g} hours",
             diagnose=(_format_command(roll, "status"),),
-            fix=("Finish it, or close it: " + _format_command(roll, "abandon --reason='TEXT'"),),
+            fix=(
+                Fix("Finish it, or close it: " + _format_command(roll, "abandon --reason='TEXT'")),
+            ),
         )
 
 

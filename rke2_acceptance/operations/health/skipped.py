@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.common.findings.catalog import has_policy
 from rke2_acceptance.common.findings.catalog.policy import Policy
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
@@ -101,5 +101,9 @@ def check_nodes_left_behind(roll: Roll, cluster: Cluster, nodes: NodeList) -> It
             level=Level.WARN,
             urgency=Urgency.AT_RISK,
             details=(sanitize(reason, _MAX_TEXT_LENGTH),),
-            fix=(f"{fix} when it is available, or remove it from the cluster and the inventory.",),
+            fix=(
+                Fix(
+                    f"{fix} when it is available, or remove it from the cluster and the inventory."
+                ),
+            ),
         )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.limits import format_timeout
 from rke2_acceptance.cluster.inventory.parts import Cni
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.messages.text import redact_start, sanitize
 from rke2_acceptance.operations.network.hosts import get_default_backend
@@ -62,8 +62,8 @@ def describe_exhausted_range(cluster: Cluster, node: str, event: Event) -> Findi
         ],
         diagnose=[f"on {node}: sudo grep -F {error} {_KUBELET_LOG} | tail -n 3"],
         fix=[
-            "if running pods use all addresses, move some to other nodes or add a range",
-            f"if addresses have leaked, {repair}",
+            Fix("if running pods use all addresses, move some to other nodes or add a range"),
+            Fix(f"if addresses have leaked, {repair}"),
         ],
     )
 
@@ -77,7 +77,7 @@ def describe_expired_pods(cluster: Cluster, node: str) -> Finding:
         code="network.lifetime",
         cause="network.lifetime",
         level=Level.UNKNOWN,
-        fix=["raise `trial_lives` under `limits:` in the inventory"],
+        fix=[Fix("raise `trial_lives` under `limits:` in the inventory")],
     )
 
 
@@ -97,7 +97,7 @@ def describe_interruption(cluster: Cluster, reason: Finding) -> Finding:
 def _describe_webhook(cluster: Cluster, name: str, reason: Finding) -> Finding:
     """Return the finding for a webhook that must approve the test's objects but was not reached."""
     suspected = "the webhook is down or misconfigured"
-    fix = ["repair the webhook; `rke2-acceptance health` checks its pods"]
+    fix = [Fix("repair the webhook; `rke2-acceptance health` checks its pods")]
     host = _WEBHOOK_HOST.search(reason)
     is_external = host is not None and not host[1].endswith(".svc")
     if not is_external and not _FAULT_OF_WEBHOOK.search(reason):
@@ -108,9 +108,10 @@ def _describe_webhook(cluster: Cluster, name: str, reason: Finding) -> Finding:
         backend = get_default_backend(cluster.network.cni)
         port = f" (UDP {backend.port} by default)" if backend else ""
         fix = [
-            (
-                f"if the webhook's pod is Ready, make sure that the overlay's traffic{port} passes "
-                "between its node and every server, and that their tunnels and routes exist"
+            Fix(
+                f"if the webhook's pod is Ready, make sure that the overlay's traffic{port} "
+                "passes between its node and every server, and that their tunnels and routes "
+                "exist"
             )
         ]
     if service := re.search(r'https://[a-z0-9-]+\.([a-z0-9][a-z0-9-]*)\.svc[:/"]', reason):

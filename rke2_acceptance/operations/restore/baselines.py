@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.components.nodes.startup import RESTORE_GUARD_FILE
 from rke2_acceptance.operations.restore import conditions
 from rke2_acceptance.operations.restore.attempt import Baseline
@@ -54,8 +54,10 @@ def check_quorum_not_regained(attempt: Attempt, observation: Observation) -> Ite
         yield Finding(
             "the cluster has regained its quorum since the restore was authorized",
             details=["a restore would still lose everything since the snapshot"],
-            hint="to keep the cluster as it is, run `rke2-acceptance restore abandon`\n"
-            + conditions.format_acceptance_hint("regained-quorum"),
+            hint=Hint(
+                "to keep the cluster as it is, run `rke2-acceptance restore abandon`\n"
+                + conditions.format_acceptance_hint("regained-quorum")
+            ),
         )
 
 
@@ -68,8 +70,10 @@ def check_databases_exist(attempt: Attempt, servers: Iterable[NodeState]) -> Ite
             yield Finding(
                 f"its database in {state.paths.data_dir}/server/db has vanished since `before`",
                 where=state.name,
-                hint="if its disk was unmounted, mount it again\n"
-                + conditions.format_acceptance_hint(f"vanished {state.name}"),
+                hint=Hint(
+                    "if its disk was unmounted, mount it again\n"
+                    + conditions.format_acceptance_hint(f"vanished {state.name}")
+                ),
             )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level, split_into_findings
 from rke2_acceptance.cluster.queries.known_causes import Log
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.etcd.majority import count_quorum
@@ -20,19 +20,21 @@ if TYPE_CHECKING:
     from rke2_acceptance.operations.restore.state import NodeState, Observation
 
 
-def format_acceptance_hint(name: str) -> str:
+def format_acceptance_hint(name: str) -> Hint:
     """Return the advice on how a named person accepts a risk."""
-    return f'to go on all the same, add `--accept="{name}: REASON" --authorize=NAME`'
+    return Hint(f'to go on all the same, add `--accept="{name}: REASON" --authorize=NAME`')
 
 
-def format_off_hint(name: str) -> str:
+def format_off_hint(name: str) -> Hint:
     """Return the advice on how to leave a node behind."""
-    return f'to go on without it, power it off and add `--off="{name}: REASON" --authorize=NAME`'
+    return Hint(
+        f'to go on without it, power it off and add `--off="{name}: REASON" --authorize=NAME`'
+    )
 
 
-def format_reset_hint(server: NodeState) -> str:
+def format_reset_hint(server: NodeState) -> Hint:
     """Return the commands that show what a reset is doing. Its etcd is a static pod."""
-    return (
+    return Hint(
         f"on {server.name}: sudo tail -n 50 {STATE_DIR}/{server.record.id}/reset.log\n"
         f"on {server.name}: {format_log_command(server.node, Log.ETCD)}"
     )
@@ -44,12 +46,12 @@ def wait_for_command(state: NodeState) -> Wait:
     # The restored etcd may need a server that has started.
     if not (state.is_server and "started" in state.markers):
         hint += f"\nif it hangs, as an unmount can, reboot {state.name}"
-    return Wait(f"the command on {state.name} has ended", hint)
+    return Wait(f"the command on {state.name} has ended", Hint(hint))
 
 
 def describe_abandonment(attempt: Attempt) -> Finding:
     """Return the finding about a restore that someone has given up."""
-    hint = "`rke2-acceptance restore abandon` shows what is left of the way back"
+    hint = Hint("`rke2-acceptance restore abandon` shows what is left of the way back")
     return Finding(f"restore {attempt.id} was abandoned", hint=hint)
 
 
@@ -103,7 +105,7 @@ def describe_unreachable(reasons: Mapping[str, str]) -> Iterator[Finding]:
         yield Finding(
             f"the state of {name} is not known",
             details=[cause.headline, *cause.details],
-            hint="\n".join(filter(None, [cause.hint, advice])),
+            hint=Hint("\n".join(filter(None, [cause.hint, advice]))),
             level=Level.UNKNOWN,
         )
 
@@ -127,7 +129,7 @@ def check_no_other_attempt(attempt: Attempt, observation: Observation) -> Iterat
                 f"has the restore {state.record.id}",
                 where=state.name,
                 expected=f"expected {attempt.id}",
-                hint="talk to whoever began it, and then run `restore before` again",
+                hint=Hint("talk to whoever began it, and then run `restore before` again"),
             )
 
 

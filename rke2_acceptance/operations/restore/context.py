@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec import structs
 
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Hint, Level, split_into_findings
 from rke2_acceptance.cluster.queries.prefetch import RefreshingClient
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
@@ -182,7 +182,7 @@ class RestoreContext(Context):
             self.facts[ACCEPTED] = acceptance
         elif findings:
             steps = filter(None, [findings[0].hint, format_acceptance_hint(name)])
-            findings[0] = findings[0].copy_with(hint="\n".join(steps))
+            findings[0] = findings[0].copy_with(hint=Hint("\n".join(steps)))
         self.require(findings)
 
     def show(self, label: str, lines: Iterable[str]) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Hint, Level
 from rke2_acceptance.components.nodes.killall import check_killall_is_safe
 from rke2_acceptance.operations.restore import (
     baselines,
@@ -163,7 +163,9 @@ class _Restore:
     def _check_attempt_can_continue(self) -> Iterator[Finding]:
         """Yield a finding if the attempt was abandoned, or the nodes no longer agree with it."""
         attempt = self.attempt
-        replace = f'the lead may begin again: add `--replace="{attempt.id}: REASON"` to `before`'
+        replace = Hint(
+            f'the lead may begin again: add `--replace="{attempt.id}: REASON"` to `before`'
+        )
         has_reset = attempt.has_reset or bool(self.list_marked("started"))
         if self.list_marked("cancelled") or (attempt.is_over and not has_reset):
             yield conditions.describe_abandonment(attempt)
@@ -181,18 +183,20 @@ class _Restore:
             return
         acceptance = conditions.format_acceptance_hint(reused_ids.RISK)
         for finding in reused_ids.check_cannot_be_overwritten(self.attempt):
-            yield finding.copy_with(hint=f"{finding.hint}\n{acceptance}")
+            yield finding.copy_with(hint=Hint(f"{finding.hint}\n{acceptance}"))
 
     def _check_authorized(self) -> Iterator[Finding]:
         """Yield a finding unless the steps up to the reset are checked and authorized."""
         until = self.attempt.authorized_until
         if not self.attempt.is_checked:
-            yield Finding("the latest `restore before` did not pass", hint="run it again")
+            yield Finding("the latest `restore before` did not pass", hint=Hint("run it again"))
         elif until is None or self.observation.now >= until:
             yield Finding(
                 f"the authorization by {self.attempt.authorized_by} has expired",
-                hint="to go on, add `--authorize=NAME`\n"
-                "`rke2-acceptance restore abandon` needs no authorization",
+                hint=Hint(
+                    "to go on, add `--authorize=NAME`\n"
+                    "`rke2-acceptance restore abandon` needs no authorization"
+                ),
             )
 
     def _wait_for_running_commands(self) -> Iterator[Decision]:
@@ -201,7 +205,7 @@ class _Restore:
         for state in self.observation.nodes.values():
             if state.running_reset and state.reset_age > limit:
                 observed = f"the reset is still running after {state.reset_age} s"
-                hint = (
+                hint = Hint(
                     f"{conditions.format_reset_hint(state)}\nonly the lead may decide to end it, "
                     f"on {state.name}: sudo systemctl stop 'rke2-reset-*'"
                 )
@@ -360,16 +364,20 @@ class _Restore:
                 "its control plane still runs, and its containers could not be identified",
                 where=state.name,
                 details=["rke2-killall.sh can end them, together with every other pod there"],
-                hint=f"on {state.name}: sudo ss -ltnp\n"
-                "end them yourself, or "
-                + conditions.format_acceptance_hint(f"killall {state.name}"),
+                hint=Hint(
+                    f"on {state.name}: sudo ss -ltnp\n"
+                    "end them yourself, or "
+                    + conditions.format_acceptance_hint(f"killall {state.name}")
+                ),
             )
         if state.volumes and "volumes" not in self.attempt.accepted:
             yield Finding(
                 "rke2-killall.sh would kill pods that have a volume mounted",
                 where=state.name,
                 details=state.volumes[:3],
-                hint=f"stop those pods first, or {conditions.format_acceptance_hint('volumes')}",
+                hint=Hint(
+                    f"stop those pods first, or {conditions.format_acceptance_hint('volumes')}"
+                ),
             )
 
     def _prepare_stopped_nodes(self) -> Iterator[Decision | None]:
@@ -387,7 +395,9 @@ class _Restore:
             Finding(
                 "has a database again, although its old one was set aside",
                 where=state.name,
-                hint=f"find out who put {state.paths.data_dir}/server/db/etcd there, and rename it",
+                hint=Hint(
+                    f"find out who put {state.paths.data_dir}/server/db/etcd there, and rename it"
+                ),
             )
             for state in peers
             if "db/etcd" in state.files

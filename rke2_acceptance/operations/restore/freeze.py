@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.operations.restore import conditions
 from rke2_acceptance.operations.restore.actions import Action, Done, NodeCommand, Stop, Wait
 
@@ -108,7 +108,7 @@ def choose_way_out(drill: DrillState) -> Decision:
     if len(runs := list_drill_runs(drill.observation)) > 1:
         return _stop(Finding(f"the servers have marks of several drills: {', '.join(runs)}"))
     if first.running_reset:
-        hint = f"on {first.name}: systemctl show -p ActiveState,Result 'rke2-reset-*'"
+        hint = Hint(f"on {first.name}: systemctl show -p ActiveState,Result 'rke2-reset-*'")
         return Wait(f"the reset on {first.name} has ended", hint)
     if drill.is_replaced:
         return Done() if drill.is_whole else _remove_unused_guards(drill)
@@ -136,7 +136,7 @@ def _start_on_old_databases(drill: DrillState) -> Decision:
     """Return the commands that undo a drill whose reset never began."""
     stopped = [peer for peer in drill.peers if peer.is_unit_stopped or drill.is_sealed(peer)]
     if not (stopped or drill.first.is_unit_stopped):
-        hint = f"on {drill.first.name}: sudo journalctl -u rke2-server -n 50"
+        hint = Hint(f"on {drill.first.name}: sudo journalctl -u rke2-server -n 50")
         return Wait("all servers vote and have a ready API", hint)
     # The first server goes first even if it runs, because `free` also rules out a late reset.
     commands = tuple(NodeCommand(state.name, "free") for state in (drill.first, *stopped))
@@ -204,7 +204,7 @@ def _rejoin_peers(drill: DrillState) -> Decision:
 
 def _wait_for(server: NodeState, condition: str, limit: float) -> Decision:
     """Return a wait for a server that is starting, or a stop if its start has failed."""
-    hint = f"on {server.name}: sudo journalctl -u rke2-server -n 50"
+    hint = Hint(f"on {server.name}: sudo journalctl -u rke2-server -n 50")
     if server.is_unit_stopped:
         observed = f"is no longer sealed, but RKE2 is {server.unit_state}"
     elif server.seal_age > limit:

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -41,7 +41,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.backup.saved_token import SavedToken
     from rke2_acceptance.operations.restore.context import RestoreContext
 
-_USE_SNAPSHOT: Final = "to restore a snapshot instead, replace --keep-data with --snapshot=FILE"
+_USE_SNAPSHOT: Final = Hint(
+    "to restore a snapshot instead, replace --keep-data with --snapshot=FILE"
+)
 _MAX_NAME_LENGTH: Final = 200
 
 
@@ -73,7 +75,7 @@ def require_copy_is_newest(ctx: RestoreContext, token: SavedToken) -> None:
     else:
         acceptance = conditions.format_acceptance_hint("newer-data")
         ctx.require(
-            finding.copy_with(hint="\n".join(filter(None, [finding.hint, acceptance])))
+            finding.copy_with(hint=Hint("\n".join(filter(None, [finding.hint, acceptance]))))
             for finding in findings
         )
     indexes = dict.fromkeys(ctx.observation.unreadable_databases, survivors.UNREADABLE_INDEX)
@@ -158,7 +160,7 @@ def _describe_unreadable(ctx: RestoreContext, name: str) -> Finding:
         if stored and stored.keeps_data and stored.id == state.record.id:
             hint += f"\n{survivors.format_copy_hint(stored)}"
         observed = f"the restore {state.record.id} has set its database aside"
-        return Finding(observed, where=name, details=[reason] if reason else [], hint=hint)
+        return Finding(observed, where=name, details=[reason] if reason else [], hint=Hint(hint))
     observed = f"its database cannot be read: {reason}" if reason else "it has no database"
     return _add_alternatives(ctx, Finding(observed, where=name), name)
 
@@ -228,7 +230,7 @@ def _copy_database(ctx: RestoreContext, server: str) -> Path:
                 "its database changed while it was copied",
                 where=server,
                 details=["etcd may have regained its quorum, or may have just been restarted"],
-                hint="run this command again",
+                hint=Hint("run this command again"),
             )
             raise InconclusiveError(finding)
         return _store_copy(file, draft, server, digest)
@@ -297,7 +299,7 @@ def _check_other_databases(ctx: RestoreContext) -> Iterator[Finding]:
     for name, reason in ctx.observation.unreadable_databases.items():
         yield Finding(f"its database may be newer, and cannot be read: {reason}", where=name)
     for name in survivors.list_newest_per_cluster(positions):
-        hint = f"to keep that data, use --server={name}"
+        hint = Hint(f"to keep that data, use --server={name}")
         if not positions[name].is_same_cluster(chosen):
             other = _read_contents(ctx, name)
             if other is None or not _is_later(ctx.contents.taken_at, other.taken_at):
@@ -353,5 +355,5 @@ def _check_snapshots(ctx: RestoreContext, token: SavedToken) -> Iterator[Finding
                 details=[
                     f"the snapshot's last Lease renewal was at {_format_time(saved.taken_at)}"
                 ],
-                hint="to restore it, replace --keep-data with --snapshot and its name",
+                hint=Hint("to restore it, replace --keep-data with --snapshot and its name"),
             )

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level, split_into_findings
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore import conditions, scripts, sightings
 from rke2_acceptance.operations.restore.actions import Action, NodeCommand
@@ -145,7 +145,9 @@ def check_not_overwritten(attempt: Attempt, observation: Observation) -> Iterato
                 "the restore is undone, and so is every write since the reset",
                 "until that is resolved, the API servers can serve different data",
             ],
-            hint="leave every server as it is, and let the lead choose one of the printed options",
+            hint=Hint(
+                "leave every server as it is, and let the lead choose one of the printed options"
+            ),
         )
 
 
@@ -258,7 +260,7 @@ def _describe_unread_restored_server(attempt: Attempt, reason: str) -> Finding:
     """Return why the restored server cannot be read. It may be etcd's only voter."""
     cause = split_into_findings(reason)[0]
     hints = [cause.hint, f"if {attempt.server} is lost, {_format_second_restore_hint(attempt)}"]
-    return cause.copy_with(hint="\n".join(filter(None, hints)), level=Level.UNKNOWN)
+    return cause.copy_with(hint=Hint("\n".join(filter(None, hints))), level=Level.UNKNOWN)
 
 
 def _describe_unknown_membership(attempt: Attempt, name: str) -> Finding:
@@ -266,8 +268,10 @@ def _describe_unknown_membership(attempt: Attempt, name: str) -> Finding:
     return Finding(
         f"it is not known whether {name} has joined the restored etcd",
         details=[f"neither etcd on {attempt.server} nor its database could be read"],
-        hint=f"leave {name} as it is, bring {attempt.server} back, and run this command again\n"
-        f"if {attempt.server} is lost, {_format_second_restore_hint(attempt)}",
+        hint=Hint(
+            f"leave {name} as it is, bring {attempt.server} back, and run this command again\n"
+            f"if {attempt.server} is lost, {_format_second_restore_hint(attempt)}"
+        ),
         level=Level.UNKNOWN,
     )
 
@@ -329,7 +333,7 @@ def _describe_unread_member(attempt: Attempt, name: str, reason: str) -> Finding
     finding = Finding(
         f"etcd lists a member for {name}, but that server cannot be read",
         details=[cause.headline, *cause.details, "etcd may need it for its quorum"],
-        hint="\n".join(filter(None, hints)),
+        hint=Hint("\n".join(filter(None, hints))),
         level=Level.UNKNOWN,
     )
     if cause.code != FindingCode.SSH_UNREACHABLE:
@@ -343,9 +347,11 @@ def _describe_missing_evidence(attempt: Attempt, member: EtcdMember) -> Finding:
     return Finding(
         f"etcd lists a member for {member.node}, but nothing shows that it joined after the reset",
         details=["it has neither a new member ID with its own database, nor a new database"],
-        hint=f"if {member.node} is still joining, run this command again in a minute\n"
-        "otherwise the old servers may have overwritten the restored data, and "
-        + _format_second_restore_hint(attempt),
+        hint=Hint(
+            f"if {member.node} is still joining, run this command again in a minute\n"
+            "otherwise the old servers may have overwritten the restored data, and "
+            + _format_second_restore_hint(attempt)
+        ),
         level=Level.UNKNOWN,
     )
 
@@ -359,7 +365,7 @@ def _describe_new_machine(observation: Observation, name: str) -> Finding | None
         if state.is_unit_stopped:
             hint += f"\nor add `--back={name}` to `next`, which starts RKE2 there in its turn"
         details = ["it has no database, and has not joined the restored etcd yet"]
-        return Finding(observed, details=details, hint=hint, level=Level.UNKNOWN)
+        return Finding(observed, details=details, hint=Hint(hint), level=Level.UNKNOWN)
     if name not in observation.unreadable_off_servers:
         return None
     cause = split_into_findings(observation.unreadable_off_servers[name])[0]
@@ -369,7 +375,9 @@ def _describe_new_machine(observation: Observation, name: str) -> Finding | None
         level = Level.FAIL
         hints.append("only if it is the old machine, with its old database, power it off")
     details = [cause.headline, *cause.details]
-    return Finding(observed, details=details, hint="\n".join(filter(None, hints)), level=level)
+    return Finding(
+        observed, details=details, hint=Hint("\n".join(filter(None, hints))), level=level
+    )
 
 
 def _list_unrecorded(attempt: Attempt, observation: Observation) -> list[NodeState]:

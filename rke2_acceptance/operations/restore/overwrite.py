@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore import conditions, members, scripts
 from rke2_acceptance.operations.restore.actions import Action, NodeCommand, Stop, Wait, build_stop
@@ -120,8 +120,10 @@ def _restart_server(attempt: Attempt, observation: Observation, state: NodeState
         if len(ready) < quorum:
             return Wait(
                 f"etcd can spare {state.name}",
-                "start RKE2 on the old servers if it is stopped there\n"
-                "`rke2-acceptance restore status` shows the state of each server",
+                Hint(
+                    "start RKE2 on the old servers if it is stopped there\n"
+                    "`rke2-acceptance restore status` shows the state of each server"
+                ),
                 reason=f"{len(ready)} of the other voters are ready, and it needs {quorum}",
             )
         addresses = tuple(scripts.get_node_address(other.node) for other in ready)

@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.components.etcd.reclaim import format_crictl
 from rke2_acceptance.operations.restore import conditions, scripts, settings
@@ -199,8 +199,11 @@ def check_nothing_postponed(attempt: Attempt, observation: Observation) -> Itera
         yield Finding(
             f"{part} has not been restarted on {format_first_names(waiting, _MAX_NAMES)}",
             details=[f"its restarted pod on {unready[0]} did not become Ready"],
-            hint=f"once that pod is Ready, on {unready[0]}: sudo sh {script} refresh\n"
-            f"or restart the other replicas yourself; {conditions.format_acceptance_hint(_RISK)}",
+            hint=Hint(
+                f"once that pod is Ready, on {unready[0]}: sudo sh {script} refresh\n"
+                f"or restart the other replicas yourself; "
+                f"{conditions.format_acceptance_hint(_RISK)}"
+            ),
         )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.operations.restore.positions import read_recorded_members
 from rke2_acceptance.operations.restore.survivors import list_survivors
@@ -90,5 +90,5 @@ def check_cannot_be_overwritten(
             f"etcd was restored on {attempt.server} before, so the reset keeps its etcd IDs",
             "the old servers would take it for their member, and send it their own data",
         ],
-        hint="\n".join(hints),
+        hint=Hint("\n".join(hints)),
     )

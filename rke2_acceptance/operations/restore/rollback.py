@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.operations.restore.actions import (
     Action,
@@ -130,7 +130,7 @@ def list_uncordons(attempt: Attempt, observation: Observation) -> Iterator[Decis
     if "uncordoned" in markers:
         return
     if "draining" in markers and not servers:
-        hint = f"repeat this when an API is ready, or {format_acceptance_hint('unrecovered')}"
+        hint = Hint(f"repeat this when an API is ready, or {format_acceptance_hint('unrecovered')}")
         yield build_stop([Finding("the nodes are still cordoned, and no API is ready", hint=hint)])
     # A replaced attempt, or a server that is off now, may have drained without a visible marker.
     if servers and ("draining" in markers or attempt.replaces or attempt.off):

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.operations.restore import conditions, survivors
 from rke2_acceptance.operations.restore.attempt import Attempt
 
@@ -142,7 +142,7 @@ def check_lost_servers_are_silent(attempt: Attempt, observation: Observation) ->
     yield Finding(
         f"etcd may have regained its quorum, because {', '.join(names)} can be reached again",
         details=[f"the copy of {attempt.server}'s database lacks whatever is written now"],
-        hint="\n".join(hints),
+        hint=Hint("\n".join(hints)),
     )
 
 
@@ -153,6 +153,8 @@ def check_no_writes_lost(attempt: Attempt, observation: Observation) -> Iterator
         yield Finding(
             f"{', '.join(names)} ran after the database of {attempt.server} was copied",
             details=["a quorum may have taken writes meanwhile, and the reset would lose them"],
-            hint=f"to lose no write, boot {', '.join(names)}, and run {_format_way_back(names)}\n"
-            + conditions.format_acceptance_hint(RISK),
+            hint=Hint(
+                f"to lose no write, boot {', '.join(names)}, and run {_format_way_back(names)}\n"
+                + conditions.format_acceptance_hint(RISK)
+            ),
         )

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, require_no_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Hint, Level, require_no_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import (
     format_age,
@@ -188,7 +188,9 @@ def check_copies_match(ctx: RestoreContext) -> Iterator[Finding]:
             yield Finding(
                 f"{file.path} differs from the verified copy on this workstation",
                 where=file.host,
-                hint="make sure that the copy is the snapshot that you mean; only it is restored",
+                hint=Hint(
+                    "make sure that the copy is the snapshot that you mean; only it is restored"
+                ),
             )
 
 
@@ -222,7 +224,9 @@ def check_servers_of_this_cluster(ctx: RestoreContext) -> Iterator[Finding]:
             yield Finding(
                 f"has another {'UID of kube-system' if state.uid else 'CA'} than the snapshot",
                 where=state.name,
-                hint="make sure that it is a server of this cluster, whose data may be replaced",
+                hint=Hint(
+                    "make sure that it is a server of this cluster, whose data may be replaced"
+                ),
             )
 
 

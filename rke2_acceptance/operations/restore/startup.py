@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.context import Context
-from rke2_acceptance.cluster.queries.findings import Finding, Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Hint, Level, split_into_findings
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nodes
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.results import Unknown
@@ -96,7 +96,7 @@ def require_returned_nodes_can_start(ctx: RestoreContext, action: Action) -> Non
                 findings = tuple(Finding(reason, level=Level.UNKNOWN) for reason in reasons)
             acceptance = format_acceptance_hint(f"startup {command.node}")
             ctx.require(
-                finding.copy_with(hint="\n".join(filter(None, [finding.hint, acceptance])))
+                finding.copy_with(hint=Hint("\n".join(filter(None, [finding.hint, acceptance]))))
                 for finding in map(Finding, findings)
             )
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Hint, Level
 from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names
@@ -59,7 +59,7 @@ def resume_attempt(ctx: RestoreContext) -> None:
     if seen and not (stored and stored.id == seen.id):
         _share_sightings(ctx)
     if stored is None:
-        hint = "run `restore before`, which also adopts a restore that a colleague has begun"
+        hint = Hint("run `restore before`, which also adopts a restore that a colleague has begun")
         raise InconclusiveError(Finding("no restore was begun from this directory", hint=hint))
     ctx.require(conditions.check_inventory_has_attempt(ctx.cluster, stored))
     ctx.facts["attempt"] = stored.id

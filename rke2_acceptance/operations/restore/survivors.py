@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Hint, Level
 from rke2_acceptance.components.etcd.majority import count_quorum
 
 if TYPE_CHECKING:
@@ -65,9 +65,11 @@ def check_quorum_is_lost(observation: Observation) -> Iterator[Finding]:
         yield Finding(
             f"etcd has quorum on {', '.join(names)}, and --keep-data is only for a lost quorum",
             details=["an API server is ready, or a majority of the voting members is running"],
-            hint="repair or replace the broken servers, which loses no data\n"
-            "`rke2-acceptance health` shows what is broken\n"
-            "if a server has founded a cluster of its own, power it off, and add --off",
+            hint=Hint(
+                "repair or replace the broken servers, which loses no data\n"
+                "`rke2-acceptance health` shows what is broken\n"
+                "if a server has founded a cluster of its own, power it off, and add --off"
+            ),
         )
 
 
@@ -77,7 +79,7 @@ def check_quorum_stays_lost(attempt: Attempt, observation: Observation) -> Itera
         yield Finding(
             f"etcd has regained its quorum on {', '.join(names)}",
             details=[f"the copy of {attempt.server}'s database lacks whatever is written now"],
-            hint="run `rke2-acceptance restore abandon`, which keeps the cluster as it is",
+            hint=Hint("run `rke2-acceptance restore abandon`, which keeps the cluster as it is"),
         )
 
 
@@ -93,7 +95,9 @@ def check_member_is_voter(observation: Observation, name: str) -> Iterator[Findi
     # Old releases of etcd 3.5 did not record promotions in the database, so a running etcd decides.
     learner_flags = [member.is_learner for member in state.members if member.node == name]
     hint = (
-        "" if state.members else "if it is a voter after all, start RKE2, so that etcd can say so"
+        NO_HINT
+        if state.members
+        else Hint("if it is a voter after all, start RKE2, so that etcd can say so")
     )
     own_name = state.member_name
     if not learner_flags:
@@ -126,10 +130,10 @@ def is_comparison_due(attempt: Attempt, observation: Observation) -> bool:
     return attempt.keeps_data and has_stopped and not observation.list_marked(attempt.id, "reset")
 
 
-def format_copy_hint(attempt: Attempt) -> str:
+def format_copy_hint(attempt: Attempt) -> Hint:
     """Return how to restore the copy that an open restore has made, in place of that restore."""
     snapshot = shlex.quote(f"--snapshot={attempt.snapshot_file}")
-    return (
+    return Hint(
         f"to restore the copy as it is, run `restore before` with `{snapshot}` "
         f'instead of --keep-data, and add `--replace="{attempt.id}: REASON"`'
     )
@@ -140,7 +144,7 @@ def check_copy_is_current(attempt: Attempt, observation: Observation) -> Iterato
     if not attempt.keeps_data:
         return
     replace = f'--replace="{attempt.id}: REASON"'
-    hint = (
+    hint = Hint(
         f"to copy the newest data, run `restore before --keep-data` again, and add `{replace}`\n"
         "`rke2-acceptance restore abandon` takes the restore back"
     )
@@ -151,7 +155,7 @@ def check_copy_is_current(attempt: Attempt, observation: Observation) -> Iterato
         yield Finding(
             f"its database cannot be compared with the copy: {reason}",
             where=attempt.server,
-            hint=f"{hint}\n{format_copy_hint(attempt)}",
+            hint=Hint(f"{hint}\n{format_copy_hint(attempt)}"),
             level=Level.UNKNOWN,
         )
         return

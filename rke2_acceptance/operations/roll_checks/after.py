@@ -6,7 +6,7 @@ import shlex
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, Level
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.common.messages.text import format_count, join_abbreviated, sanitize
 from rke2_acceptance.components.nodes.installation import normalize_version
@@ -63,7 +63,7 @@ def check_versions(roll: RollContext) -> Query[Findings]:
             f"the kubelet and static pods of {sanitize(name, 253)} run {' and '.join(found)}",
             where=sanitize(name, 253),
             expected=f"expected {target or 'a version that the cluster had before the roll'}",
-            hint=(
+            hint=Hint(
                 "give it that version, or else leave it out by adding "
                 + format_skip_option(sanitize(name, 253))
             ),

@@ -12,7 +12,7 @@ from collections import Counter
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.custom_resources import LonghornVolume
 from rke2_acceptance.cluster.queries.kube.named_objects import read_list
@@ -305,7 +305,7 @@ def check_no_custom_checks(roll: RollContext) -> Findings:
         f"up to {roll.state.parallel} agents may go at once, but your own checks cannot see "
         "which nodes are about to go down",
         details=["a check such as `Ceph is HEALTH_OK` passes for every agent of the same batch"],
-        hint="to change one node at a time, use --parallel=1",
+        hint=Hint("to change one node at a time, use --parallel=1"),
     )
     return (finding,)
 

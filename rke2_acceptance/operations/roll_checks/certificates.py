@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.queries.commands import RKE2, TLS
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, PermanentFinding
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, PermanentFinding
 from rke2_acceptance.cluster.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.repairs import Effect
@@ -92,7 +92,7 @@ def check_same_authorities(roll: RollContext) -> Query[Findings]:
         PermanentFinding(
             "the CAs are not the ones from before the rotation",
             where=roll.node.name,
-            hint="restart no other node, and find out whether `rotate-ca` was run",
+            hint=Hint("restart no other node, and find out whether `rotate-ca` was run"),
         ),
     )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.host.machine import Machines
 from rke2_acceptance.cluster.queries.host.units import (
     Units,
@@ -93,7 +93,7 @@ def check_running_version(roll: RollContext) -> Query[Findings]:
             f"the kubelet reports {excerpt(registered.kubelet if registered else '')}",
             where=roll.node.name,
             expected=f"expected {' or '.join(expected)}",
-            hint="do not downgrade the node: abandon this roll, and run an upgrade",
+            hint=Hint("do not downgrade the node: abandon this roll, and run an upgrade"),
         ),
     )
 

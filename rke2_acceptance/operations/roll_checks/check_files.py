@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import sanitize
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
@@ -183,6 +183,6 @@ def _build_error(path: Path | str, problem: str) -> InconclusiveError:
     return InconclusiveError(
         Finding(
             f"{sanitize(str(path), _MAX_PATH_LENGTH)} {problem}",
-            hint="name the file or the directory of the checks with --checks=PATH",
+            hint=Hint("name the file or the directory of the checks with --checks=PATH"),
         )
     )

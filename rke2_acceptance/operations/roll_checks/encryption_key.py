@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.commands import RKE2, RKE2_CONFIG
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, PermanentFinding
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Hint, PermanentFinding
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
@@ -79,7 +79,7 @@ def check_rotation_possible(roll: RollContext) -> Query[Findings]:
             else "it does not encrypt Secrets",
             where=node.name,
             expected="expected encryption in the stage start or reencrypt_finished",
-            hint=format_advice(cluster, node, f"sudo {RKE2} secrets-encrypt status"),
+            hint=Hint(format_advice(cluster, node, f"sudo {RKE2} secrets-encrypt status")),
         )
         for node, status in statuses.items()
         if not status.enabled or status.stage not in STABLE_ROTATION_STAGES
@@ -132,7 +132,7 @@ def check_may_restart(roll: RollContext) -> Query[Findings]:
             f"Secrets are still being re-encrypted: the stage is {excerpt(status.stage)}",
             where=server,
             expected="expected reencrypt_finished",
-            hint=f"restart no server; {format_unit_hint(server, 'rke2-server')}",
+            hint=Hint(f"restart no server; {format_unit_hint(server, 'rke2-server')}"),
         )
         for server, status in statuses.items()
         if status.stage not in STABLE_ROTATION_STAGES
@@ -146,7 +146,7 @@ def check_may_restart(roll: RollContext) -> Query[Findings]:
         return (PermanentFinding("no server has a new encryption key yet", hint=hint),)
     if not roll.state.has_started and name not in rotated:
         observed = f"{rotated[0]} has rotated the key, so it must restart before {name}"
-        return (PermanentFinding(observed, hint=f"repeat this step for {rotated[0]}"),)
+        return (PermanentFinding(observed, hint=Hint(f"repeat this step for {rotated[0]}")),)
     return ()
 
 
@@ -168,5 +168,5 @@ def check_new_key_loaded(roll: RollContext) -> Query[Findings]:
         observed = "its key or its rotation stage is not that of the finished rotation"
     else:
         return ()
-    hint = f"restart no other server; {format_unit_hint(node.name, 'rke2-server')}"
+    hint = Hint(f"restart no other server; {format_unit_hint(node.name, 'rke2-server')}")
     return (Finding(observed, where=node.name, details=[f"it reports {status}"], hint=hint),)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint
 from rke2_acceptance.cluster.queries.metrics import Metrics
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
 from rke2_acceptance.cluster.queries.requests import HttpResponse, KubeGet
@@ -74,7 +74,7 @@ def check_quorum_not_lost(roll: RollContext) -> Query[Findings]:
     finding = Finding(
         f"etcd {certainty} quorum: no member that can be reached has a leader",
         details=_describe_snapshot(roll),
-        hint=(
+        hint=Hint(
             "change no further node\n"
             "stop whatever changes the nodes, including upgrade Plans, in Git too\n"
             "try to start or reconnect the missing members; if a majority works, restore nothing\n"

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.queries.context import node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Hint, Urgency
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.transport.adaptation import adapt_command
 from rke2_acceptance.cluster.transport.routes import list_hosts_behind
@@ -117,7 +117,7 @@ def get_saved(roll: RollContext, key: str, *, at_opening: bool = False) -> Any:
         if key in (state := facts.get(SAVED_STATE, {}).get(name, {})):
             return state[key]
     observed = f"the roll has not saved its `{key}`, so there is nothing to compare with"
-    hint = "abandon this roll, and open a new one"
+    hint = Hint("abandon this roll, and open a new one")
     raise InconclusiveError(Finding(observed, where=name, hint=hint))
 
 

@@ -183,7 +183,7 @@ def check_plans_wait_for_release(roll: RollContext) -> Query[Findings]:
 def check_no_other_node_can_start(roll: RollContext) -> Query[Findings]:
     """Return a finding for each Plan that has work to do on a node whose turn it is not."""
     plans, nodes = yield from _read_plans_and_nodes(roll)
-    findings: list[str] = []
+    findings: list[Finding] = []
     for plan in plans:
         others = (node for node in nodes.nodes if node.name != roll.node.name)
         due = [node.name for node in others if plan.selects(node) and not plan.is_done_with(node)]
@@ -242,7 +242,7 @@ def check_one_plan_upgrades_node(roll: RollContext) -> Query[Findings]:
 
 def _check_plan_for_node(
     plan: Plan, node: RegisteredNode, roll_id: str, target: str
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield the reasons why the Plan would not upgrade the node that it selects."""
     if roll_id not in plan.roll_ids:
         remedy = f"add `{format_selector(roll_id)}` to its nodeSelector.matchLabels"
@@ -264,7 +264,7 @@ def _check_plan_for_node(
         )
 
 
-def _check_settings(roll: RollContext, plan: Plan, nodes: NodeList) -> Iterator[str]:
+def _check_settings(roll: RollContext, plan: Plan, nodes: NodeList) -> Iterator[Finding]:
     """Yield the settings of a Plan that would make an upgrade unsafe or leave it stuck."""
     yield from check_plan_is_valid(plan)
     if plan.spec.channel:

@@ -199,7 +199,7 @@ def check_no_other_release(roll: RollContext) -> Query[Findings]:
     in_turn = list_nodes_in_transition(roll.state)
     if current:
         in_turn = [current, *roll.state.reserved_nodes]
-    findings: list[str] = []
+    findings: list[Finding] = []
     for name in sorted(state.released.keys() | state.jobs.keys()):
         node = state.released.get(name)
         value = node.get_label(RELEASE_LABEL) if node else None
@@ -247,7 +247,7 @@ def _describe_leftovers(
 def check_controller_can_start_job(roll: RollContext) -> Query[Findings]:
     """Return a finding for whatever would keep the controller from creating the node's Job."""
     state: ControllerState = yield roll.query(UpgradeJobs).state.subquery()
-    findings: list[str] = []
+    findings: list[Finding] = []
     for plan in state.plans:
         job = state.get_jobs(roll.node.name).find_current_job(plan)
         if job and (job.failed or job.complete):

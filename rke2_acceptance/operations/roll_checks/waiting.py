@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Findings, require_no_findings
+from rke2_acceptance.cluster.queries.findings import Findings, as_finding, require_no_findings
 from rke2_acceptance.cluster.queries.query import Query, or_unknown
 from rke2_acceptance.cluster.queries.results import Unknown, require_known
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
@@ -52,7 +52,7 @@ def wait_until(roll: RollContext, description: str, *checks: RollCheck) -> None:
     except (CheckFailedError, InconclusiveError) as error:
         if lost := replace(roll, acceptable=False).evaluate(check_quorum_not_lost, refresh=True):
             require_no_findings(
-                (*lost, str(error)) if isinstance(error, CheckFailedError) else lost
+                (*lost, as_finding(str(error))) if isinstance(error, CheckFailedError) else lost
             )
         raise
     # An accepted finding is a warning, and then the awaited condition may be false.

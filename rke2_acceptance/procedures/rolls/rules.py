@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.messages.text import format_first_names, sanitize
 from rke2_acceptance.procedures.rolls.events import EventType, RollKind, RollSetting
 from rke2_acceptance.procedures.rolls.state import STATUS_AFTER_EVENT, NodeStatus
@@ -127,7 +127,7 @@ def explain_next_refusal(
         return describe_skipped(roll, name, format_command)
     status = roll.nodes[name].status
     if status is NodeStatus.PASSED:
-        hint = f"leave it as it is, and go on with: {format_command('next')}"
+        hint = Hint(f"leave it as it is, and go on with: {format_command('next')}")
         return Finding(f"{name} has already passed in this roll", hint=hint)
     is_in_transition = status is not NodeStatus.PENDING
     if is_in_transition and not resume:
@@ -167,7 +167,7 @@ def explain_after_refusal(roll: Roll, format_command: FormatCommand) -> Finding 
     if pending := roll.list_nodes(NodeStatus.PENDING):
         remaining = format_first_names(pending, _MAX_LISTED_NODES)
         observed = f"not every node has passed yet; remaining: {remaining}"
-        return Finding(observed, hint=format_command(f"next {shlex.quote(pending[0])}"))
+        return Finding(observed, hint=Hint(format_command(f"next {shlex.quote(pending[0])}")))
     return _explain_before_is_due(roll, format_command)
 
 
@@ -197,7 +197,7 @@ def describe_skipped(roll: Roll, name: str, format_command: FormatCommand) -> Fi
     return Finding(
         f"{name} is skipped in this roll",
         details=[sanitize(roll.skipped[name], _MAX_TEXT_LENGTH)],
-        hint=f"leave it for a later roll, and go on with: {format_command('next')}",
+        hint=Hint(f"leave it for a later roll, and go on with: {format_command('next')}"),
     )
 
 
@@ -229,7 +229,7 @@ def _describe_transition(roll: Roll, name: str, format_command: FormatCommand) -
         )
     skip = format_command(f"node {word} {format_skip_option(name)}")
     hint += f"\nif it will not come back, leave it out with: {skip}"
-    return Finding(observed, details=_list_reason(progress.latest), hint=hint)
+    return Finding(observed, details=_list_reason(progress.latest), hint=Hint(hint))
 
 
 def _explain_before_is_due(roll: Roll, format_command: FormatCommand) -> Finding | None:
@@ -242,7 +242,7 @@ def _explain_before_is_due(roll: Roll, format_command: FormatCommand) -> Finding
     return Finding(
         f"the roll is stopped, because {problem} ({_format_origin(event)})",
         details=_list_reason(event),
-        hint=f"fix the cause, and then run: {format_command(format_before_arguments(roll))}",
+        hint=Hint(f"fix the cause, and then run: {format_command(format_before_arguments(roll))}"),
     )
 
 
@@ -258,7 +258,7 @@ def _explain_before_is_old(
     return Finding(
         f"`before` passed {age / 60:.0f} minutes ago",
         expected=f"expected at most {limit / 60:g} minutes before the first node",
-        hint=format_command(format_before_arguments(roll)),
+        hint=Hint(format_command(format_before_arguments(roll))),
     )
 
 
@@ -273,7 +273,7 @@ def _explain_wrong_order(
     remaining = format_first_names(pending, _MAX_LISTED_NODES)
     return Finding(
         f"{name} is an agent, and all servers go first; remaining: {remaining}",
-        hint=format_command(f"next {shlex.quote(pending[0])}"),
+        hint=Hint(format_command(f"next {shlex.quote(pending[0])}")),
     )
 
 

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Fix,
+    Hint,
     format_findings,
     split_into_findings,
 )
@@ -263,7 +264,7 @@ class RollStore:
             return result.reason
         finding = split_into_findings(result.reason)[0]
         advice = f"if {host} is dead, open a new roll: add {format_skip_option(host)} to `before`"
-        return finding.copy_with(hint=f"{finding.hint}\n{advice}".strip())
+        return finding.copy_with(hint=Hint(f"{finding.hint}\n{advice}".strip()))
 
     def _list_candidate_hosts(self) -> list[str]:
         """Return the hosts that can keep a roll, starting with the admin host."""
@@ -288,7 +289,9 @@ class RollStore:
                 "the latest roll was stored by a newer release of this suite",
                 where=host,
                 details=[f"this release does not know: {excerpt(str(error))}"],
-                hint="install the release that your colleagues use, and run the command again",
+                hint=Hint(
+                    "install the release that your colleagues use, and run the command again"
+                ),
             )
             raise InconclusiveError(finding) from None
 

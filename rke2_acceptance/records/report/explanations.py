@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from rke2_acceptance.cluster.queries.context import node_cause
 from rke2_acceptance.cluster.queries.finding_catalog import list_further_steps
-from rke2_acceptance.cluster.queries.findings import Level
+from rke2_acceptance.cluster.queries.findings import Level, as_fix
 from rke2_acceptance.common.findings.catalog import find_entry
 from rke2_acceptance.common.messages.text import format_first_names
 from rke2_acceptance.records.applylog.escaping import to_single_line
@@ -276,5 +276,5 @@ def explain_finding(finding: Finding, explanations: Iterable[Explanation]) -> Fi
     return finding.copy_with(
         details=(*finding.details, *details),
         diagnose=tuple(rows["diagnose"]),
-        fix=tuple(rows["fix"]),
+        fix=tuple(map(as_fix, rows["fix"])),
     )

@@ -10,11 +10,10 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     MixedHint,
     get_hint_label,
-    mentions_all,
 )
 from rke2_acceptance.cluster.queries.polling import CONDITION_SEPARATOR
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.common.messages.text import join_abbreviated, mentions_all
 from rke2_acceptance.records.applylog.escaping import escape_invisible, to_single_line
 from rke2_acceptance.records.applylog.health.results import decode_finding
 from rke2_acceptance.records.applylog.legacy_text import get_finding_codes, list_finding_entries

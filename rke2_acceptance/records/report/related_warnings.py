@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
-from rke2_acceptance.cluster.queries.findings import Finding, Level, mentions_all
+from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.common.messages.text import mentions_all
 from rke2_acceptance.records.applylog.escaping import to_single_line
 from rke2_acceptance.records.applylog.explanations import get_explanations
 from rke2_acceptance.records.applylog.health.results import get_findings

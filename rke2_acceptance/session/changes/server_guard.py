@@ -13,6 +13,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import (
+    NO_HINT,
     Finding,
     Fix,
     Level,
@@ -274,7 +275,7 @@ class ServerGuard:
 
     def _warn(self, finding: Finding) -> None:
         """Print a warning once, without its advice, and keep it for the test's record."""
-        warning = finding.copy_with(hint="")
+        warning = finding.copy_with(hint=NO_HINT)
         if warning not in self.warnings:
             self.warnings.append(warning)
             self.show_warning(warning)
@@ -427,7 +428,7 @@ class ServerGuard:
         states = self._read_states(list(self._healthy))
         has_lost_quorum = self._has_given_up_quorum(states)
         has_no_api = self._stopped.issuperset(self.cluster.api_servers)
-        findings: list[str] = []
+        findings: list[Finding] = []
         self._absent = {}
         for node, expected in self._healthy.items():
             state = states[node]

@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.cluster.queries.findings import (
+    Hint,
     split_into_findings,
 )
 from rke2_acceptance.cluster.queries.results import value_or_unknown
@@ -66,7 +67,7 @@ def recover_aborted_restore(context: DrillContext, drill: UnfinishedDrill) -> li
         return format_notes(
             headline,
             *map(summarize_finding, split_into_findings(error)),
-            hint=f"bring {first.name} back online",
+            hint=Hint(f"bring {first.name} back online"),
         )
     context.log("no reset began", state="done", host=first.name, freed=True)
     recovery = Recovery(context)

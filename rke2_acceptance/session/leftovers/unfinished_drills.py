@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Fix,
+    Hint,
     check_all,
     format_findings,
     split_into_findings,
@@ -338,7 +339,7 @@ def _format_recovered_message(workers: Sequence[Node]) -> str:
     return f"{names} schedulable and Ready, {_RECOVERED_MESSAGE}" if workers else _RECOVERED_MESSAGE
 
 
-def _suggest_secret_check(drill: UnfinishedDrill) -> Iterator[str]:
+def _suggest_secret_check(drill: UnfinishedDrill) -> Iterator[Hint]:
     """Yield how to find out whether an exposed Secret was deleted, if the drill was deleting it."""
     if drill.changed_api_objects and getattr(
         gates.find_gate(drill.gate), "has_cleanup_stop", False
@@ -348,13 +349,13 @@ def _suggest_secret_check(drill: UnfinishedDrill) -> Iterator[str]:
         )
 
 
-def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[str]:
+def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[Hint]:
     """Yield the steps that the operator should take after an unfinished drill."""
     worker = _find_target_worker(drill, cluster)
     if drill.is_frozen:
-        yield "FREEZE: its reset may have started; do not start or kill anything"
-        yield f"call the lead, who decides on the runbook's recovery options ({drill.gate})"
-        yield f"`{COMMAND_NAME} restore status` shows which of them are safe now"
+        yield Hint("FREEZE: its reset may have started; do not start or kill anything")
+        yield Hint(f"call the lead, who decides on the runbook's recovery options ({drill.gate})")
+        yield Hint(f"`{COMMAND_NAME} restore status` shows which of them are safe now")
     elif worker and drill.started_drain:
         yield Fix(f"uncordon {worker.name}, unless another operator has cordoned it since")
         command = f"on {cluster.api_servers[0].name}: `{KUBECTL} uncordon {worker.name}`"
@@ -377,7 +378,7 @@ def list_start_commands(findings: Iterable[str], hosts: Collection[str | None]) 
 
 def _suggest_service_starts(
     run: RunState, drills: Sequence[UnfinishedDrill], observations: Sequence[str]
-) -> list[str]:
+) -> list[Hint]:
     """Return how to start the services that built-in drills have stopped, and that are not back."""
     targets = {
         drill.target for drill in drills if drill.made_changes and gates.is_built_in(drill.gate)
@@ -386,7 +387,7 @@ def _suggest_service_starts(
     if not commands:
         return []
     if RestoreGuards(run.cluster, run.client).is_any_guarded(run.cluster.control_planes):
-        return [FOLLOW_THE_RESTORE]
+        return [Hint(FOLLOW_THE_RESTORE)]
     return [Fix("the databases are untouched, so it is safe to start the services:"), *commands]
 
 
@@ -466,7 +467,7 @@ def _check_worker_available(heartbeat: NodeHeartbeat, node: Node) -> Findings:
     )
 
 
-def _check_no_drill_units(units: DrillUnits, node: Node) -> Iterator[str]:
+def _check_no_drill_units(units: DrillUnits, node: Node) -> Iterator[Finding]:
     """Yield a finding if the node has units of any drill."""
     if leftovers := units.leftovers(node):
         for failure in check_no_failed_undo(leftovers, node):

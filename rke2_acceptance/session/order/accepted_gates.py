@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.state import acceptances
@@ -69,5 +69,5 @@ def find_restore_obstacle(run: RunState, gate: Gate) -> Finding | None:
     return Finding(
         f"phase {gate.phase.value} resets etcd, and does not start on the acceptance of "
         f"{', '.join(gate_ids)}",
-        hint=f"repair what was accepted, and check it again:\n{command}",
+        hint=Hint(f"repair what was accepted, and check it again:\n{command}"),
     )

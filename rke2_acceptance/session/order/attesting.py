@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.attestations import Attestation, AttestationRequest
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.common.workstation.installation import COMMAND
@@ -181,7 +181,7 @@ def require_answer(
         if statement and _answers_request(gate.id, statement.text, request.scope, log):
             return statement
     finding = Finding(request.reason or f"the attestation does not quote {request.subject}")
-    hint = "\n".join(request.instructions)
+    hint = Hint("\n".join(request.instructions))
     raise InconclusiveError(finding.copy_with(hint=hint, code=FindingCode.SIGN_OFF_REQUIRED))
 
 
@@ -211,7 +211,9 @@ def missing_statement_error(gate: Gate) -> InconclusiveError:
     options = f'--gate={gate.id} --attest="{gate.id}=what you observed, and where" --operator=NAME'
     observed = f"{advice.SIGN_OFF_REQUIRED}: {gate.title}"
     return InconclusiveError(
-        Finding(observed, hint=f"{COMMAND.gates} {options}", code=FindingCode.SIGN_OFF_REQUIRED)
+        Finding(
+            observed, hint=Hint(f"{COMMAND.gates} {options}"), code=FindingCode.SIGN_OFF_REQUIRED
+        )
     )
 
 

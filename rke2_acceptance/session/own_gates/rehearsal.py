@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from rke2_acceptance.cluster.queries.findings import Finding, format_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, format_findings
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_first_names, sanitize, shorten
 from rke2_acceptance.drills.recovery import UndoFailedError
@@ -37,7 +37,7 @@ _RESOURCE_REQUEST: Final = re.compile(
     r"(?P<method>\w+) /apis?/(?P<version>v1|[\w.-]+/v\w+)(?:/namespaces/(?P<namespace>[\w-]+))?"
     r"/(?P<plural>[a-z0-9-]+)(?:/(?P<name>[^/?]+)(?:/status)?)?(?:\?.*)?"
 )
-_ADD_OBJECT: Final = (
+_ADD_OBJECT: Final = Fix(
     "add this under `objects:` in a --scenario file, with a real kind, name and fields"
 )
 # What a host that has the software prints for testinfra's queries.
@@ -62,17 +62,17 @@ def describe_unsimulated(entry: dict[str, Any]) -> Finding:
     resource = _RESOURCE_REQUEST.fullmatch(line)
     if resource and entry["rc"] == 404:
         return Finding(observed, fix=[_ADD_OBJECT, _format_object_entry(resource)])
-    advice = "add this under `replies:` in a --scenario file, with the real answer"
+    advice = Fix("add this under `replies:` in a --scenario file, with the real answer")
     pattern = ".*".join(map(_escape_pattern, _REDACTED_WORDS.split(line))).replace("'", "''")
     if _API_REQUEST.match(line):
-        reply = f"- {{request: '^{pattern}$', status: 200, body: '{{}}'}}"
+        reply = Fix(f"- {{request: '^{pattern}$', status: 200, body: '{{}}'}}")
         return Finding(observed, fix=[advice, reply])
     outputs = (
         match.expand(output)
         for query, output in _USUAL_OUTPUTS.items()
         if (match := re.search(query, line))
     )
-    reply = f"- {{host: '*', command: '^{pattern}$', stdout: \"{next(outputs, '')}\", rc: 0}}"
+    reply = Fix(f"- {{host: '*', command: '^{pattern}$', stdout: \"{next(outputs, '')}\", rc: 0}}")
     missing = dict.fromkeys([*entry.get("unknown", ()), *entry.get("absent", ())])
     details = [f"not simulated: {shorten(description, 200)}" for description in missing]
     return Finding(observed, details=details, fix=[advice, reply])
@@ -84,7 +84,7 @@ def _escape_pattern(text: str) -> str:
     return re.sub(r"\s\s+|[^\S ]", r"\\s+", escaped)
 
 
-def _format_object_entry(request: re.Match[str]) -> str:
+def _format_object_entry(request: re.Match[str]) -> Fix:
     """Return the entry of `objects` that makes the lab serve this request. Its kind is a guess."""
     plural = request["plural"]
     kind = re.sub(r"(?<=ss)es$|s$", "", re.sub(r"ies$", "y", plural)).title().replace("-", "")
@@ -93,7 +93,7 @@ def _format_object_entry(request: re.Match[str]) -> str:
         fields.append(f"namespace: {request['namespace']}")
     if request["method"] != "POST":
         fields += [f"name: '{request['name'] or 'example'}'", "merge: {}"]
-    return f"- {{{', '.join(fields)}}}"
+    return Fix(f"- {{{', '.join(fields)}}}")
 
 
 @contextmanager
@@ -108,7 +108,9 @@ def collect_missing_kinds(findings: list[Finding]) -> Iterator[None]:
             kind = query.get("kind", "KIND")
             fields = f"apiVersion: {version}, kind: {kind}, namespace: default, name: example"
             observed = f"the lab does not simulate the kind {kind} of {version}"
-            findings.append(Finding(observed, fix=[_ADD_OBJECT, f"- {{{fields}, merge: {{}}}}"]))
+            findings.append(
+                Finding(observed, fix=[_ADD_OBJECT, Fix(f"- {{{fields}, merge: {{}}}}")])
+            )
         return resources
 
     with pytest.MonkeyPatch.context() as patch:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Finding, split_into_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Hint, split_into_findings
 from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
@@ -211,10 +211,12 @@ class BatchReservation:
         """Report that no node can go yet, which is not a failure of the roll, and return False."""
         runner = self.runner
         reserved = runner.roll.reserved_nodes
-        hint = "\n".join(
-            f"once {name} has been changed, run: "
-            + runner.request.format_command(f"node {shlex.quote(name)}")
-            for name in reserved[:_MAX_LISTED]
+        hint = Hint(
+            "\n".join(
+                f"once {name} has been changed, run: "
+                + runner.request.format_command(f"node {shlex.quote(name)}")
+                for name in reserved[:_MAX_LISTED]
+            )
         )
         finding = obstacle.copy_with(hint=hint, code=FindingCode.DEFERRED)
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.inventory.health_checks import CHECKS, find_check
-from rke2_acceptance.cluster.queries.findings import split_into_findings
+from rke2_acceptance.cluster.queries.findings import NO_HINT, split_into_findings
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import find_similar, format_first_names, sanitize
@@ -216,7 +216,7 @@ def print_status(config: pytest.Config) -> bool:
         roll = _connect(config, live).read()
     except InconclusiveError as error:
         for finding in split_into_findings(error):
-            problem = finding.copy_with(hint="")
+            problem = finding.copy_with(hint=NO_HINT)
             live.print_notice(f"UNKNOWN  the state of the roll cannot be read: {problem}")
             for step in finding.hint.splitlines():
                 live.print_notice(f"next: {step}")

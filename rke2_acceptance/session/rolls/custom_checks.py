@@ -13,7 +13,13 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.cluster.queries.context import WARNINGS
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, Level, split_into_findings
+from rke2_acceptance.cluster.queries.findings import (
+    Finding,
+    Findings,
+    Hint,
+    Level,
+    split_into_findings,
+)
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.operations.roll_checks.check_files import CheckFiles, read_check_files
 from rke2_acceptance.procedures.rolls import rules
@@ -104,7 +110,7 @@ class CustomChecks:
             finding = Finding(
                 "the roll has custom checks, but this workstation does not know where they are",
                 details=[f"it needs {entry[0]}" for entry in expected if entry],
-                hint="add --checks=PATH, or set controller.checks in the inventory",
+                hint=Hint("add --checks=PATH, or set controller.checks in the inventory"),
             )
             raise InconclusiveError(finding)
         if not _is_before(roll):
@@ -134,7 +140,7 @@ class CustomChecks:
             finding = Finding(
                 "the custom checks are not those that `before` has run",
                 details=differences,
-                hint=f"restore the files, or go on with them as they are now: {before}",
+                hint=Hint(f"restore the files, or go on with them as they are now: {before}"),
             )
             raise InconclusiveError(finding)
 
@@ -145,7 +151,7 @@ class CustomChecks:
             self._files = files
         elif self._files.hashes != files.hashes:
             observed = "the custom checks have changed since this command imported them"
-            raise InconclusiveError(Finding(observed, hint="start the command again"))
+            raise InconclusiveError(Finding(observed, hint=Hint("start the command again")))
         return self._items
 
     def _select_items(self, roll: RollContext, items: list[pytest.Item]) -> list[pytest.Item]:
@@ -157,7 +163,7 @@ class CustomChecks:
         if not selected:
             finding = Finding(
                 "every custom check runs on a node that may be down, so none could run",
-                hint="add a check that does not need that node, and run `before` again",
+                hint=Hint("add a check that does not need that node, and run `before` again"),
             )
             raise InconclusiveError(finding)
         return selected
@@ -217,7 +223,7 @@ def _describe_failure(name: str, attempt: GateAttempt, verdict: Verdict) -> Iter
         observed = Finding(cause.observed, where=cause.where)
         finding = cause.copy_with(observed=str.__str__(observed), where=name, level=level, cause="")
         if is_skipped:
-            hint = "a roll needs every check to pass: let this one run, or remove it"
+            hint = Hint("a roll needs every check to pass: let this one run, or remove it")
             yield finding.copy_with(hint=hint)
         else:
             yield finding

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Hint,
     Level,
     PermanentFinding,
     ProvisionalFinding,
@@ -289,7 +290,7 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
             for unit, count in member.remaining
         },
     )
-    hint = "\n".join((*diagnose, *fix, advice))
+    hint = Hint("\n".join((*diagnose, *fix, advice)))
     return finding.copy_with(hint=hint, diagnose=diagnose, fix=fix)
 
 

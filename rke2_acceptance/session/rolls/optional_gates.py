@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.procedures.rolls import rules
 from rke2_acceptance.procedures.rolls.events import RollKind, RollSetting
@@ -51,6 +51,6 @@ def require_checks_are_used(request: RollRequest, roll: Roll) -> None:
         before = request.format_command(f"{rules.format_before_arguments(roll)} {options}")
         finding = Finding(
             "the command names custom checks, but this roll has none",
-            hint=f"leave out --checks, or add the checks to the roll: {before}",
+            hint=Hint(f"leave out --checks, or add the checks to the roll: {before}"),
         )
         raise InconclusiveError(finding)

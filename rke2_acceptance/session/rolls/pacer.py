@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
+    Hint,
     PermanentFinding,
     require_no_findings,
     split_into_findings,
@@ -111,7 +112,7 @@ class Pacer:
             run = self._run
             roll = self._runner.roll
             if roll.target is None:
-                hint = self._runner.request.format_command("watch")
+                hint = Hint(self._runner.request.format_command("watch"))
                 raise CheckFailedError(Finding("only an upgrade can be paced", hint=hint))
             self._authority.announce()
             run.add_note(lock_for_roll(run.drills.locks, roll.id, run.ledger.folder))
@@ -347,7 +348,7 @@ class Pacer:
         """Return why a released node whose Job has not begun may no longer start, or None."""
         if plan := follower.closed_window:
             observed = f"the window of Plan {plan} is closed, so releases are paused"
-            hint = f"once the window is open: {self._authority.format_watch_command()}"
+            hint = Hint(f"once the window is open: {self._authority.format_watch_command()}")
             return PausedError(Finding(observed, hint=hint))
         try:
             self._authority.require_may_release()

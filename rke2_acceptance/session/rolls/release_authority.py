@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from itertools import takewhile
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.operations.roll_checks.pacing import require_own_lock
@@ -62,11 +62,11 @@ class ReleaseAuthority:
                 f"the authorization by {authorization.name} expired at "
                 f"{authorization.expires_at:%H:%M:%S}Z, so releases are paused"
             )
-            raise PausedError(Finding(observed, hint=self.format_watch_command()))
+            raise PausedError(Finding(observed, hint=Hint(self.format_watch_command())))
         roll = self._runner.roll
         # `next --resume` lets a reserved node go on, but one that has no label has not begun.
         if not roll.list_nodes(NodeStatus.FAILED) and roll.before_passed_at is None:
-            hint = self._runner.request.format_command(rules.format_before_arguments(roll))
+            hint = Hint(self._runner.request.format_command(rules.format_before_arguments(roll)))
             observed = "the roll is stopped until `before` passes again"
             raise CheckFailedError(Finding(observed, hint=hint))
         steps.require_no_flags(self._runner, roll)
@@ -87,7 +87,7 @@ class ReleaseAuthority:
         events = reversed(roll.events if roll else [])
         latest = takewhile(lambda event: (event.type, event.run) == expected, events)
         if not any(event.node == name for event in latest):
-            hint = self._runner.request.format_command("status")
+            hint = Hint(self._runner.request.format_command("status"))
             observed = f"the roll was stopped or changed after {name} was reserved"
             raise CheckFailedError(Finding(observed, hint=hint))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Hint
 from rke2_acceptance.cluster.queries.polling import poll_until
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.procedures.rolls.events import EventType
@@ -74,7 +74,7 @@ class SharedState:
             if _is_superfluous(event, self.roll):
                 return
             if self.roll is None or not _still_stands(event, decided_on, self.roll):
-                hint = "run the command again, which decides on the present state"
+                hint = Hint("run the command again, which decides on the present state")
                 raise OutdatedDecisionError(Finding(describe_conflict(self.roll), hint=hint))
             try:
                 self._remember(self._retry(lambda: self.store.append(event), retry_seconds))
@@ -87,7 +87,7 @@ class SharedState:
         finding = Finding(
             f"the event `{event.type}` could not be added to the roll",
             where=self.store.host,
-            hint="run the command again, which decides on the present state",
+            hint=Hint("run the command again, which decides on the present state"),
         )
         raise InconclusiveError(finding)
 

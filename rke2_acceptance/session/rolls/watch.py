@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, format_findings
+from rke2_acceptance.cluster.queries.findings import Finding, Findings, Hint, format_findings
 from rke2_acceptance.cluster.queries.polling import Deadline
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
@@ -282,7 +282,9 @@ class Watch:
         before = self._runner.request.format_command(
             rules.format_before_arguments(self._runner.roll)
         )
-        hint = f"stop whatever changes the nodes, wait until they are back, and then run: {before}"
+        hint = Hint(
+            f"stop whatever changes the nodes, wait until they are back, and then run: {before}"
+        )
         findings = []
         if down := self.servers.overlap:
             details = [sanitize(f"{name}, {down[name]}", 120) for name in sorted(down)]
@@ -330,7 +332,7 @@ class Watch:
             reason = sanitize(f"{last.operator}: {last.data.get('reason')}", 300)
             raise CheckFailedError(Finding(f"the roll was abandoned by {reason}"))
         if not roll.nodes.keys() <= {node.name for node in self._runner.run.cluster.nodes}:
-            hint = "start `watch` again, with the inventory that has the new node"
+            hint = Hint("start `watch` again, with the inventory that has the new node")
             raise CheckFailedError(Finding("another run has added a node to the roll", hint=hint))
         return roll
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 from urllib.parse import quote
 
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.json_models import JsonModel, as_json
 from rke2_acceptance.cluster.queries.kube.model import ObjectT, parse_object, parse_unique_list
 from rke2_acceptance.cluster.queries.requests import (
@@ -39,7 +39,9 @@ NOT_FORWARDED_CAUSE: Final = "a proxy such as Rancher does not forward this path
 """The cause of the findings for `/readyz` and `/metrics` if only the API's objects can be read."""
 SLOW_RESPONSE_CAUSE: Final = "the API server, or the connection to it, is too slow"
 """The cause of the findings for timeouts that say nothing about a kubelet."""
-_BUSY_API_FIX: Final = "The API server is starting or overloaded. Wait a minute, and try again."
+_BUSY_API_FIX: Final = Fix(
+    "The API server is starting or overloaded. Wait a minute, and try again."
+)
 
 
 class _FailureStatus(JsonModel, frozen=True):
@@ -148,7 +150,7 @@ def get_api_error_message(response: HttpResponse) -> str:
     return excerpt(_decode_body(response))
 
 
-def format_kubectl_hint(result: Result) -> str:
+def format_kubectl_hint(result: Result) -> Hint:
     """Return a hint with the kubectl command for investigating a failed request."""
     request = result.request
     if isinstance(request, KubeExec):

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix, Hint
 from rke2_acceptance.cluster.queries.kube.lists import LIST_CHANGED_MESSAGE, PAGE_SIZE, PageCursor
 from rke2_acceptance.cluster.queries.kube.model import ListMetadata
 from rke2_acceptance.cluster.queries.requests import (
@@ -438,7 +438,7 @@ class KubeTransport:
         )
         return build_error_finding(Finding(finding, may_be_effect=not is_refusal), address)
 
-    def _get_hints(self, endpoint: Endpoint) -> tuple[str, str]:
+    def _get_hints(self, endpoint: Endpoint) -> tuple[Hint, Hint]:
         """Return the hints for an API that fails, and for one that has another certificate."""
         cluster = self._cluster
         if cluster.has(Part.RUNBOOK_SITE):

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.access import Rke2Paths
-from rke2_acceptance.cluster.queries.findings import Finding
+from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.kube.objects import NOT_FORWARDED_CAUSE
 from rke2_acceptance.cluster.queries.requests import KubeGet, format_kube_request
 from rke2_acceptance.cluster.queries.x509 import parse_certificate
@@ -48,10 +48,10 @@ _READ_AGENT_LOG: Final = (
     f"--kubeconfig={Rke2Paths().kubeconfig} -n cattle-system logs -l app=cattle-cluster-agent "
     "--tail=200"
 )
-_BYPASS_RANCHER: Final = (
+_BYPASS_RANCHER: Final = Fix(
     "Meanwhile, use --ssh, or a context that leads straight to a server, if this lists one:"
 )
-_REPAIR_AGENT: Final = (
+_REPAIR_AGENT: Final = Fix(
     "Wait a few minutes if Rancher or the cluster has just restarted. Otherwise the cluster is "
     "down, or its agent cannot resolve, reach or trust Rancher's URL, which the agent's log shows."
 )
@@ -68,25 +68,25 @@ def describe_server_failure(
         cause = f"{server} does not accept the kubeconfig's credentials"
         details = _describe_rejection(credential, error)
         diagnose = [f"see whether kubectl can log in: {kubeconfig.credentials.check_command}"]
-        fix = ["log in again, or get a new kubeconfig from Rancher or the cluster's owner"]
+        fix = [Fix("log in again, or get a new kubeconfig from Rancher or the cluster's owner")]
     elif isinstance(error, RedirectError):
         cause = f"{server} redirects requests instead of answering as Kubernetes"
         details = [f"{error} to {_describe_location(error.reply)}", "redirects are not followed"]
-        fix = ["set `server` to the API's own address, not to that of a login page"]
+        fix = [Fix("set `server` to the API's own address, not to that of a login page")]
     elif isinstance(error, ForeignReplyError) and _AGENT_DISCONNECTED.search(error.reply.body):
         cause = f"the cluster's agent is not connected to Rancher at {server}"
         details = [_describe_reply(error.reply)]
         diagnose = [_READ_AGENT_LOG]
-        fix = [_REPAIR_AGENT, _BYPASS_RANCHER, f"{kubeconfig.kubectl} config get-contexts"]
+        fix = [_REPAIR_AGENT, _BYPASS_RANCHER, Fix(f"{kubeconfig.kubectl} config get-contexts")]
     elif isinstance(error, ForeignReplyError):
         cause = f"the reply from {server} is not from Kubernetes"
         details = [
             _describe_reply(error.reply),
             "a proxy, a load balancer or Rancher answered, so the cluster's state is unknown",
         ]
-        fix = ["check the kubeconfig's `server`, and the proxy in front of the API"]
+        fix = [Fix("check the kubeconfig's `server`, and the proxy in front of the API")]
         if error.reply.status >= 500:
-            fix = ["check that RKE2 runs on the servers, and that this proxy can reach them"]
+            fix = [Fix("check that RKE2 runs on the servers, and that this proxy can reach them")]
     elif isinstance(error, UntrustedCertificateError):
         cause = f"the certificate of {server} is not trusted"
         trusted = "the kubeconfig's CA" if kubeconfig.settings.authority else "the system's CAs"
@@ -96,20 +96,22 @@ def describe_server_failure(
     elif isinstance(error, ConnectError):
         cause = f"{server} is unreachable from this machine"
         details = [str(error)]
-        fix = ["check the address, and whether this machine needs a VPN or a proxy to reach it"]
+        fix = [
+            Fix("check the address, and whether this machine needs a VPN or a proxy to reach it")
+        ]
         if _leads_to_this_machine(kubeconfig):
             fix = _list_steps_for_copied_file(kubeconfig)
-            fix.append("If the address is right, start your tunnel, or RKE2 on this machine.")
+            fix.append(Fix("If the address is right, start your tunnel, or RKE2 on this machine."))
     elif isinstance(error, EndpointError):
         cause = f"the connection to {server} failed"
         details = [str(error)]
-        fix = ["check the port in the kubeconfig's `server`, and what listens there"]
+        fix = [Fix("check the port in the kubeconfig's `server`, and what listens there")]
     else:
         return None
     if url.endpoint.port == _SUPERVISOR_PORT:
         address = shlex.quote(f"https://{replace(url.endpoint, port=_API_PORT)}")
         fix = [
-            f"Nodes join through port {_SUPERVISOR_PORT}. The API is on port {_API_PORT}:",
+            Fix(f"Nodes join through port {_SUPERVISOR_PORT}. The API is on port {_API_PORT}:"),
             _format_set_cluster(kubeconfig, f"--server={address}"),
         ]
     return Finding(
@@ -127,9 +129,11 @@ def describe_request_failure(
 ) -> Finding:
     """Return the finding for a failure that may concern only this request, such as a timeout."""
     server = kubeconfig.server
-    fix = "check the load of the API servers and of the link, and whether a proxy drops the request"
+    fix = Fix(
+        "check the load of the API servers and of the link, and whether a proxy drops the request"
+    )
     if isinstance(error, ResponseTooLargeError):
-        fix = "raise `limits: read_cap_bytes` in an inventory, which needs no `nodes`"
+        fix = Fix("raise `limits: read_cap_bytes` in an inventory, which needs no `nodes`")
     # A slow kubelet or pod does not mean that the server is slow.
     is_kubelet_slow = isinstance(request, KubeGet) and is_relayed(request.path)
     is_server_slow = isinstance(error, ResponseTimeoutError) and not is_kubelet_slow
@@ -151,7 +155,7 @@ def describe_not_forwarded(
         NOT_FORWARDED_CAUSE,
         where=kubeconfig.server,
         details=[to_printable_line(format_kube_request(request)), _describe_reply(error.reply)],
-        fix=["use a kubeconfig whose `server` is the cluster's own API endpoint"],
+        fix=[Fix("use a kubeconfig whose `server` is the cluster's own API endpoint")],
         cause=NOT_FORWARDED_CAUSE,
     )
 
@@ -162,32 +166,37 @@ def _leads_to_this_machine(kubeconfig: UserKubeconfig) -> bool:
     return not settings.proxy and bool(_LOOPBACK.fullmatch(settings.url.endpoint.host))
 
 
-def _list_certificate_repairs(kubeconfig: UserKubeconfig, reason: str) -> list[str]:
+def _list_certificate_repairs(kubeconfig: UserKubeconfig, reason: str) -> list[Fix]:
     """Return the steps after which the server's certificate can be verified."""
     settings = kubeconfig.settings
     # Rancher's URLs have a path, and its certificate is not that of an API server.
     if "mismatch" in reason and settings.authority and not settings.url.path:
         return [
-            "This address is probably not in RKE2's `tls-san`. Verify a name that always is:",
+            Fix("This address is probably not in RKE2's `tls-san`. Verify a name that always is:"),
             _format_set_cluster(kubeconfig, "--tls-server-name=kubernetes"),
         ]
-    steps = ["Get a new kubeconfig, or correct its `certificate-authority` or `tls-server-name`."]
+    steps = [
+        Fix("Get a new kubeconfig, or correct its `certificate-authority` or `tls-server-name`.")
+    ]
     if _leads_to_this_machine(kubeconfig):
         steps += _list_steps_for_copied_file(kubeconfig)
     return steps
 
 
-def _list_steps_for_copied_file(kubeconfig: UserKubeconfig) -> list[str]:
+def _list_steps_for_copied_file(kubeconfig: UserKubeconfig) -> list[Fix]:
     """Return the repair for a server's own kubeconfig. Without an address, it changes nothing."""
     return [
-        "A copied rke2.yaml still names 127.0.0.1. Set $SERVER to its server's address, and run:",
+        Fix(
+            "A copied rke2.yaml still names 127.0.0.1. "
+            "Set $SERVER to its server's address, and run:"
+        ),
         _format_set_cluster(kubeconfig, f'--server=https://"${{SERVER:?}}":{_API_PORT}'),
     ]
 
 
-def _format_set_cluster(kubeconfig: UserKubeconfig, option: str) -> str:
+def _format_set_cluster(kubeconfig: UserKubeconfig, option: str) -> Fix:
     """Return the command that changes a setting of the context's cluster."""
-    return (
+    return Fix(
         f"{kubeconfig.kubectl} config set-cluster {shlex.quote(kubeconfig.cluster_name)} {option}"
     )
 

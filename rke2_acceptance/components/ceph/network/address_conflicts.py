@@ -8,7 +8,7 @@ from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
-from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Hint
 from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.cluster.queries.results import (
@@ -143,7 +143,7 @@ def get_attested_address(statement: Attestation, cluster: Cluster) -> IPv4Addres
             f"{statement.name} attested {', '.join(map(str, candidates)) or 'no address'} in "
             f"{network}"
         )
-        hint = '--attest="F1.a=192.168.… is allocated to the gateway, by …"'
+        hint = Hint('--attest="F1.a=192.168.… is allocated to the gateway, by …"')
         raise InconclusiveError(
             Finding(
                 message,

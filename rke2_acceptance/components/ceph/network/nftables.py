@@ -190,7 +190,7 @@ def split_concatenation(expression: Any) -> list[Any] | None:
     return parts if isinstance(parts, list) else None
 
 
-def format_ruleset_hint(host: str) -> str:
+def format_ruleset_hint(host: str) -> Diagnose:
     """Return a hint that says where the rules come from and how to list them on the host."""
     return Diagnose(
         "the role nat_gateway renders its own tables, but not those of iptables, such as `ip nat`; "

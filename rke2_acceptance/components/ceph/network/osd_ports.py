@@ -12,7 +12,7 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
+from rke2_acceptance.cluster.queries.findings import NO_HINT, Finding, Fix, Level
 from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.ceph.inventory_keys import (
     list_storage_nodes,
@@ -65,7 +65,7 @@ def check_osd_ports_forwarded(
             details=[f"ports {_PORTS_TEXT}, from {join_abbreviated(names)} to {network}"],
             identity=[f"{message}, from {name} to {network}" for name in names],
             level=level,
-            hint=repair if level is Level.FAIL else "",
+            hint=repair if level is Level.FAIL else NO_HINT,
         )
         for (level, message), names in nodes_by_problem.items()
     )

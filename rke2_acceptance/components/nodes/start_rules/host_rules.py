@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.known_causes import get_cause
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.results import ParseError
@@ -53,7 +53,7 @@ class HostRule:
         return get_cause(self.code).meaning.format(program="RKE2")
 
     @property
-    def repair(self) -> str:
+    def repair(self) -> Fix:
         """Return the catalogue's repair, without the restart that only a failed node needs."""
         return get_cause(self.code).list_steps()[0]
 

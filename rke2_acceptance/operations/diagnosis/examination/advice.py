@@ -12,6 +12,7 @@ from rke2_acceptance.cluster.queries.known_causes import Log, list_causes
 from rke2_acceptance.operations.diagnosis.examination.reduction import Strength
 
 if TYPE_CHECKING:
+    from rke2_acceptance.cluster.queries.findings import Fix
     from rke2_acceptance.cluster.queries.known_causes import KnownCause
     from rke2_acceptance.operations.diagnosis.examination.reduction import DecisiveLine
 
@@ -54,7 +55,7 @@ class Suspicion:
     """A possible cause, with its repair and a command that shows more."""
 
     cause: str = ""
-    fix: tuple[str, ...] = ()
+    fix: tuple[Fix, ...] = ()
     diagnose: str = ""
 
 

@@ -198,7 +198,7 @@ def _examine_subject(reader: ObjectReader, subject: Subject) -> Step | None:
     return _EXAMINERS[subject.kind](reader, subject.name)
 
 
-def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[str, ...], set[Precondition]]:
+def _find_suspect(chain: Sequence[Step]) -> tuple[str, tuple[Fix, ...], set[Precondition]]:
     """Return the suspected cause at the end of a chain, its repair, and what was measured."""
     *effects, end = chain
     if end.suspect:

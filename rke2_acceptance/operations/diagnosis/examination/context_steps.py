@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.common.messages.text import format_first_names
 
 if TYPE_CHECKING:
@@ -61,11 +62,11 @@ def suspect_network_policy(reader: ObjectReader, step: Step, namespace: str = ""
         "a NetworkPolicy may keep the API server from the pod, because the CIS profile restricts "
         f"traffic into {namespace}; the policies were not read"
     )
-    add_policy = (
+    add_policy = Fix(
         f"Unless a NetworkPolicy in {namespace} already admits traffic to that pod's port, add "
         "one that does. Keep RKE2's own policies."
     )
-    check_overlay = (
+    check_overlay = Fix(
         "If there is one, check the overlay's port and the firewall between the servers and the "
         "pod's node. `rke2-acceptance network` tests them."
     )

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Fix,
+    Hint,
     add_subjects,
     split_into_findings,
 )
@@ -272,7 +273,7 @@ def _add_rke2_cause(
 def _build_absent_finding(cluster: Cluster, node: Node, *, was_applied: bool) -> Finding:
     """Return the finding for a host without RKE2's unit."""
     observed = "RKE2 is not installed"
-    hint: str = Fix("Install RKE2 there, or correct the inventory.", Effect.STARTS)
+    hint: Hint = Fix("Install RKE2 there, or correct the inventory.", Effect.STARTS)
     if was_applied:
         observed += ", although the cluster has a Node of this name"
         hint = Diagnose("find out who removed RKE2, and whether the inventory has the right host")

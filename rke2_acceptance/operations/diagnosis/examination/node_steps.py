@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.findings import Fix
 from rke2_acceptance.cluster.queries.kube.model import Reference
 from rke2_acceptance.cluster.queries.kube.nodes import STARTUP_TAINT
 from rke2_acceptance.cluster.queries.kube.workloads import WORKLOAD_KINDS, DaemonSet, Job
@@ -145,7 +146,9 @@ def examine_taint(reader: ObjectReader, name: str) -> Step | None:
         return None
     key = _CLOUD_TAINT if _CLOUD_TAINT in keys else keys[0]
     step = Step(f"taint {key}", (f"taint {key}",))
-    step.fix = ("Read that controller's log. Removing the taint does not initialize the node.",)
+    step.fix = (
+        Fix("Read that controller's log. Removing the taint does not initialize the node."),
+    )
     if key != _CLOUD_TAINT:
         step.suspect = f"the controller that removes the taint {key} has not done so"
         return step
@@ -160,9 +163,9 @@ def examine_taint(reader: ObjectReader, name: str) -> Step | None:
     else:
         step.suspect = f"the taint {key} stays, because no cloud controller manager was found"
         step.fix = (
-            (
-                "Install the cloud provider's controller manager, with a toleration of that taint. "
-                "If there is no cloud provider, remove `cloud-provider-name` and "
+            Fix(
+                "Install the cloud provider's controller manager, with a toleration of that "
+                "taint. If there is no cloud provider, remove `cloud-provider-name` and "
                 "`disable-cloud-controller` from RKE2's configuration."
             ),
         )
@@ -200,8 +203,8 @@ def explain_placement(reader: ObjectReader, rules: SchedulingRules, step: Step) 
     names = format_first_names(distinct, 3)
     step.suspect = f"every node has a taint that {step.label} does not tolerate: {names}"
     if temporary:
-        step.fix = ("Repair or uncordon the nodes. Do not remove the taint by hand.",)
+        step.fix = (Fix("Repair or uncordon the nodes. Do not remove the taint by hand."),)
         codes = ("H16.not-ready", "H16.cordoned", "H16.condition")
         step.causes += tuple(f"{code} {next(iter(temporary))}" for code in codes)
     else:
-        step.fix = ("Add a node without such a taint, or give the workload a toleration.",)
+        step.fix = (Fix("Add a node without such a taint, or give the workload a toleration."),)

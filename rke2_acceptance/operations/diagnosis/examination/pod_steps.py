@@ -258,7 +258,7 @@ def _examine_container(
     end = _find_exit(reader, container)
     if end and end.reason == "OOMKilled":
         step.suspect = f"container {container.name} of {pod.workload} was OOM-killed"
-        step.fix = ("Raise the container's memory limit, or find out why it needs more.",)
+        step.fix = (Fix("Raise the container's memory limit, or find out why it needs more."),)
         if pod.owner == "Node":
             step.repair_note = "RKE2's `control-plane-resource-limits` sets a static pod's limit."
         return

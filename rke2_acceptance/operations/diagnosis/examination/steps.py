@@ -17,6 +17,7 @@ from rke2_acceptance.operations.diagnosis.examination.subjects import Kind, Subj
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
+    from rke2_acceptance.cluster.queries.findings import Fix
     from rke2_acceptance.cluster.queries.kube.events import Event
     from rke2_acceptance.cluster.queries.kube.model import Reference
     from rke2_acceptance.cluster.queries.kube.pods import PodSummary
@@ -77,7 +78,7 @@ class Step:
     notes: list[str] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)
     suspect: str = ""
-    fix: tuple[str, ...] = ()
+    fix: tuple[Fix, ...] = ()
     node: str = ""
     is_server_pod: bool = False
     fallback_suspect: str = ""

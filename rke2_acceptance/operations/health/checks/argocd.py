@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.json_models import parse_optional_time
 from rke2_acceptance.cluster.queries.kube import kubectl, objects
 from rke2_acceptance.cluster.queries.kube.lists import is_kind_absent
@@ -123,9 +123,9 @@ def _check_root(ctx: HealthContext, applications: list[Application]) -> Iterator
     if root and root not in map(_get_subject, applications):
         files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
         fix = (
-            f"in the infrastructure checkout: kubectl apply {files}"
+            Fix(f"in the infrastructure checkout: kubectl apply {files}")
             if ctx.cluster.has(Part.RUNBOOK_SITE)
-            else "Apply its manifest again, or correct `names.argocd_application`.",
+            else Fix("Apply its manifest again, or correct `names.argocd_application`."),
         )
         message = "the root Application does not exist"
         yield Finding(message, code="H27.missing", where=root, diagnose=diagnose, fix=fix)

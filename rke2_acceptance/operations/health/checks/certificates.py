@@ -123,9 +123,9 @@ def _check_probe_certificates(
     data_dir = ctx.query(Installation).get_data_dir(node)
     crictl = format_crictl(data_dir)
     fix = [
-        (
-            "Neither a restart nor `rke2 certificate rotate` renews it. Use Rotate Certificates in "
-            "Rancher, or make each component generate a new one, on one server at a time."
+        Fix(
+            "Neither a restart nor `rke2 certificate rotate` renews it. Use Rotate Certificates "
+            "in Rancher, or make each component generate a new one, on one server at a time."
         )
     ]
     for name in components:
@@ -133,7 +133,7 @@ def _check_probe_certificates(
         moves = [f"sudo mv {stem}.{suffix} {stem}.{suffix}.old" for suffix in ("crt", "key")]
         selector = f"--name '^{name}$' --label io.kubernetes.pod.namespace=kube-system"
         stop = f'{crictl} stop "$({crictl} ps -q {selector})"'
-        fix.append(f"on {node.name}: {' && '.join([*moves, stop])}")
+        fix.append(Fix(f"on {node.name}: {' && '.join([*moves, stop])}"))
     yield Finding(
         f"a certificate for Rancher's probes {_describe_expiry(ctx, first)}",
         code="H1.probe-expiry",
@@ -309,7 +309,7 @@ def _describe_ca_expiry(
         urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.CLUSTER_DOWN,
         expected=f"expected at least {ctx.limits.ca_fail_days:g} days",
         details=(f"{file}: {subject}",),
-        fix=("Plan a rotation with `rke2 certificate rotate-ca`; a restart renews no CA.",),
+        fix=(Fix("Plan a rotation with `rke2 certificate rotate-ca`; a restart renews no CA."),),
         cause="CA certificates",
     )
 
@@ -371,7 +371,7 @@ def _list_rotation_steps(ctx: HealthContext, node: Node, code: str) -> Iterator[
         )
 
 
-def _list_renewal_steps(ctx: HealthContext, node: Node, expiry: datetime) -> tuple[str, ...]:
+def _list_renewal_steps(ctx: HealthContext, node: Node, expiry: datetime) -> tuple[Fix, ...]:
     """Return the restart that renews a certificate, or from when a restart will do so."""
     period = _OLD_RENEWAL_PERIOD
     if expiry - ctx.now > period:
@@ -383,7 +383,7 @@ def _list_renewal_steps(ctx: HealthContext, node: Node, expiry: datetime) -> tup
 
 def _format_renewal_steps(
     ctx: HealthContext, node_name: str, unit: str, expiry: datetime, period: timedelta
-) -> tuple[str, ...]:
+) -> tuple[Fix, ...]:
     """Return the renewal steps for a release whose restart renews within this period."""
     if expiry - ctx.now > period:
         advice = (

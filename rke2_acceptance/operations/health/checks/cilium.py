@@ -338,7 +338,7 @@ def _check_addresses(
                     where=subject,
                     expected=f"expected under {limit:g} %",
                     diagnose=("kubectl get pods -A -o wide --sort-by=.spec.nodeName",),
-                    fix=("move pods to other nodes",),
+                    fix=(Fix("move pods to other nodes"),),
                     waivable_as=(("H25", name),),
                 )
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.nodes.installation import Installation
@@ -97,6 +97,6 @@ def _check_sample(ctx: HealthContext) -> Iterator[Finding]:
             where="encryption",
             urgency=Urgency.AT_RISK,
             diagnose=(ctx.query(Installation).format_command(server, "secrets-encrypt status"),),
-            fix=("Take a snapshot, and then rotate the keys, which encrypts all data again.",),
+            fix=(Fix("Take a snapshot, and then rotate the keys, which encrypts all data again."),),
             cause="encryption",
         )

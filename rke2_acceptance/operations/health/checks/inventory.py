@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.kube.lists import get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.common.findings.repairs import Effect
@@ -57,7 +57,9 @@ def _check_discovery(cluster: Cluster) -> Iterator[Finding]:
                 where=name,
                 level=Level.WARN,
                 urgency=Urgency.AT_RISK,
-                fix=("If no autoscaler removed it, find out who did. It is reported only once.",),
+                fix=(
+                    Fix("If no autoscaler removed it, find out who did. It is reported only once."),
+                ),
                 notify=False,
             )
             continue
@@ -65,7 +67,9 @@ def _check_discovery(cluster: Cluster) -> Iterator[Finding]:
             f"an earlier run saw this {kind}, and now it is gone",
             code=f"H37.{kind}-gone",
             where=name,
-            fix=(f"If it was removed on purpose, run this command once with --forget={name}.",),
+            fix=(
+                Fix(f"If it was removed on purpose, run this command once with --forget={name}."),
+            ),
         )
 
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -80,7 +80,9 @@ def explain_api_outage(ctx: HealthContext) -> Iterator[Finding]:
     elif readiness and any(name.startswith("etcd") for name in readiness.failing_checks):
         yield outage.copy_with(
             observed=f"{outage.observed}: it cannot use etcd, which may have lost its quorum",
-            fix=("Check that RKE2 runs on every etcd server, and that this one can reach them.",),
+            fix=(
+                Fix("Check that RKE2 runs on every etcd server, and that this one can reach them."),
+            ),
             symptom_of=(causes.ETCD_QUORUM_CAUSE,),
         )
     else:

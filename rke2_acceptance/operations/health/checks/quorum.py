@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.kube.lists import get_first_page, get_objects
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 
 UNREACHABLE_CAUSE: Final = "etcd unreachable"
 """etcd works, but the suite cannot query its members."""
-_DO_NOT_RESET: Final = (
+_DO_NOT_RESET: Final = Fix(
     "Do not remove a member or reset the cluster while the others can be brought back."
 )
-_RESTORE: Final = "If no server has intact data, see `rke2-acceptance restore --help`."
-_KEEP_DATA_OR_RESTORE: Final = (
+_RESTORE: Final = Fix("If no server has intact data, see `rke2-acceptance restore --help`.")
+_KEEP_DATA_OR_RESTORE: Final = Fix(
     "If a majority is lost for good, power off the lost servers and run "
     "`rke2-acceptance restore before`. It prints the command with --keep-data, which keeps a "
     "survivor's data. Restore a snapshot only if no server has intact data, because that loses "
@@ -101,7 +101,10 @@ def check_local_etcd(ctx: HealthContext, server: Node) -> Iterator[Finding]:
             ),
             diagnose=(_format_peer_errors(server.name),),
             fix=(
-                "Start the other etcd servers, and check that they reach each other on port 2380.",
+                Fix(
+                    "Start the other etcd servers, "
+                    "and check that they reach each other on port 2380."
+                ),
                 _DO_NOT_RESET,
                 _KEEP_DATA_OR_RESTORE,
             ),
@@ -187,7 +190,10 @@ def _describe_lost_quorum(
         expected=f"expected at least {quorum} of {len(servers)} members",
         details=details,
         diagnose=diagnose or [_format_peer_errors(survivors[0])],
-        fix=(f"{fix} {_DO_NOT_RESET}", _KEEP_DATA_OR_RESTORE if is_majority_missing else _RESTORE),
+        fix=(
+            Fix(f"{fix} {_DO_NOT_RESET}"),
+            _KEEP_DATA_OR_RESTORE if is_majority_missing else _RESTORE,
+        ),
         cause=causes.ETCD_QUORUM_CAUSE,
         suspects=silent,
         # With one server, whatever has stopped it is the whole explanation.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
-from rke2_acceptance.cluster.queries.findings import Finding, Level
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level
 from rke2_acceptance.cluster.queries.kube.lists import get_objects
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.workloads import WORKLOAD_KINDS
@@ -42,8 +42,8 @@ def check_agents(ctx: HealthContext) -> Iterator[Finding]:
             where=CLUSTER_AGENT,
             diagnose=("kubectl -n cattle-system get deployments",),
             fix=(
-                "Apply the cluster's registration manifest from Rancher again.",
-                "If the cluster has left Rancher on purpose, waive this finding.",
+                Fix("Apply the cluster's registration manifest from Rancher again."),
+                Fix("If the cluster has left Rancher on purpose, waive this finding."),
             ),
         )
     for name, level in _LEVEL_BY_AGENT.items():
@@ -56,5 +56,5 @@ def check_agents(ctx: HealthContext) -> Iterator[Finding]:
                 where=name,
                 level=level,
                 expected="expected at least one replica",
-                fix=(f"{scale} --replicas=1",),
+                fix=(Fix(f"{scale} --replicas=1"),),
             )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes
 from rke2_acceptance.cluster.queries.results import (
     Unknown,
@@ -111,7 +111,7 @@ def _check_newest(
         )
     elif newest is None and _awaits_first_snapshot(ctx, node):
         message = f"{node.name} is new, and its first scheduled snapshot is not due yet"
-        fix = (ctx.query(Installation).format_command(node, "etcd-snapshot save"),)
+        fix = (Fix(ctx.query(Installation).format_command(node, "etcd-snapshot save")),)
         yield Finding(
             message,
             code="H5.overdue",
@@ -177,8 +177,10 @@ def _build_finding(
         urgency=Urgency.AT_RISK,
         diagnose=(f"on {host}: sudo journalctl -u rke2-server -g snapshot -n 20",),
         fix=(
-            "Take a snapshot now. If that fails, the command shows the error.",
-            ctx.query(Installation).format_command(ctx.cluster.node(host), "etcd-snapshot save"),
+            Fix("Take a snapshot now. If that fails, the command shows the error."),
+            Fix(
+                ctx.query(Installation).format_command(ctx.cluster.node(host), "etcd-snapshot save")
+            ),
         ),
         cause=f"snapshots {host}",
         symptom_of=(
@@ -218,7 +220,7 @@ def _build_no_copy_warning(ctx: HealthContext) -> Finding:
         where="snapshots",
         level=Level.WARN,
         urgency=Urgency.AT_RISK,
-        fix=(" ".join(steps),),
+        fix=(Fix(" ".join(steps)),),
     )
 
 
@@ -297,9 +299,9 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     if min(ages, default=timedelta.max) > limit:
         places = "here or in S3" if has_directory else "in S3"
         fix = (
-            "Copy the newest snapshot off its server regularly, or set `etcd-s3`."
+            Fix("Copy the newest snapshot off its server regularly, or set `etcd-s3`.")
             if has_directory
-            else "Check the `etcd-s3` settings, and the servers' journals for failed uploads."
+            else Fix("Check the `etcd-s3` settings, and the servers' journals for failed uploads.")
         )
         yield Finding(
             f"there is no copy of a snapshot from the last {limit / _HOUR:.0f} hours {places}",
@@ -360,7 +362,9 @@ def _check_tokens(ctx: HealthContext, snapshots: Sequence[ListedSnapshot]) -> It
         level = Level.WARN
     else:
         return
-    fix = "Keep the earlier token until those snapshots are gone, and take new ones on each server."
+    fix = Fix(
+        "Keep the earlier token until those snapshots are gone, and take new ones on each server."
+    )
     yield Finding(
         message,
         code="H6.token",

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes, RegisteredNode
 from rke2_acceptance.cluster.queries.kube.pods import parse_selected_pods
@@ -124,7 +124,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         yield from skew
     elif len(versions) > 1:
         message = f"the kubelets run {' and '.join(versions)}"
-        fix = "Finish the upgrade, one node at a time and servers first."
+        fix = Fix("Finish the upgrade, one node at a time and servers first.")
         yield _build_finding("H15.mixed", "nodes", message, fix)
     if not cluster.versions.keys() & {"rke2", "kubernetes"}:
         reason = "none is pinned, so the nodes only have to agree"
@@ -141,7 +141,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         active = kubelets.get(node.name, on_disk)
         if normalize_version(on_disk) != normalize_version(active):
             message = f"the rke2 binary on disk is {on_disk}, but {active} is running"
-            fix = f"The next restart changes the version. Plan it, or reinstall {active}."
+            fix = Fix(f"The next restart changes the version. Plan it, or reinstall {active}.")
             yield _build_finding("H15.binary", node.name, message, fix)
 
     if not cluster.is_api_only:
@@ -157,7 +157,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         image = re.search(r":(v\d+\.\d+\.\d+)", " ".join(pod.images[:1]))
         if image and expected and image[1] != expected:
             message = f"{pod.name} runs {image[1]}, but the kubelet is {expected}"
-            fix = "Look for an image override in RKE2's configuration, or finish the upgrade."
+            fix = Fix("Look for an image override in RKE2's configuration, or finish the upgrade.")
             finding = _build_finding("H15.static-pod", pod.node, message, fix)
             yield finding.copy_with(waivable_as=(("H15", f"{pod.namespace}/{pod.name}"),))
     rollouts, pods = ctx.query(Rollouts), ctx.query(Components)
@@ -200,7 +200,7 @@ def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Itera
     )
 
 
-def _build_finding(code: str, subject: str, message: str, fix: str) -> Finding:
+def _build_finding(code: str, subject: str, message: str, fix: Fix) -> Finding:
     """Return a finding about node versions that marks the cluster as at risk."""
     return Finding(
         message,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.host.tcp import Ports
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.custom_resources import LonghornVolume
@@ -314,7 +314,7 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
             where=_DRIVER,
             level=Level.WARN,
             urgency=Urgency.AT_RISK,
-            fix=(Reference(pod.name, pod.namespace).kubectl("delete", "pod"),),
+            fix=(Fix(Reference(pod.name, pod.namespace).kubectl("delete", "pod")),),
         )
     listed = {node.name for node in ctx.cluster.nodes}
     current = tuple(

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.lists import get_objects
 from rke2_acceptance.cluster.queries.kube.services import MutatingWebhooks, ValidatingWebhooks
@@ -115,7 +115,9 @@ def _require_no_counted_failure(ctx: HealthContext, configuration: Reference) ->
                 Finding(
                     "a webhook failed in an earlier run, and this user cannot check it again",
                     details=[f"earlier: {failure.headline}"],
-                    fix=["Run the check with --ssh, or as a user who may use `services/proxy`."],
+                    fix=[
+                        Fix("Run the check with --ssh, or as a user who may use `services/proxy`.")
+                    ],
                 )
             )
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.parts import Cni, Part
 from rke2_acceptance.cluster.queries.context import Measurement, node_cause
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency
 from rke2_acceptance.cluster.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.cluster.queries.kube.lists import (
     get_endpoints,
@@ -74,7 +74,7 @@ _CNI_AGENTS: Final = {
 }
 _SYSTEM_NAMESPACES: Final = frozenset({"kube-system", "calico-system"})
 _FITS_NO_NODE: Final = "matches no node"
-_FIT_DAEMON_SET: Final = (
+_FIT_DAEMON_SET: Final = Fix(
     "Compare the DaemonSet's node selector and tolerations with the nodes' labels and taints."
 )
 _NO_LEADER: Final = "H18.no-leader kube-controller-manager"
@@ -251,7 +251,7 @@ def _check_kube_vip(ctx: HealthContext) -> Iterator[Finding]:
     if not (is_static or ctx.cluster.has(Part.KUBE_VIP)):
         return
     diagnose = ("kubectl get daemonsets,pods -A -o wide | grep kube-vip",)
-    fix = ("Restore kube-vip's DaemonSet or its static pod's manifest for every server.",)
+    fix = (Fix("Restore kube-vip's DaemonSet or its static pod's manifest for every server."),)
     if not pods:
         message = "kube-vip has no pod, so nothing moves the VIP when a server fails"
         yield Finding(message, code="H30.add-on", where="kube-vip", diagnose=diagnose, fix=fix)
@@ -399,7 +399,7 @@ def _describe_missing_dns_service(addresses: Sequence[IpAddress]) -> Finding:
         where=COREDNS,
         urgency=Urgency.CLUSTER_DOWN,
         diagnose=("kubectl get services -A",),
-        fix=("Restore the DNS Service, with the address that `cluster-dns` gives to pods.",),
+        fix=(Fix("Restore the DNS Service, with the address that `cluster-dns` gives to pods."),),
         cause=workload_cause(COREDNS),
         subjects=[Subject(Kind.SERVICE, COREDNS)],
     )
@@ -446,7 +446,7 @@ def _check_dns_cache(ctx: HealthContext, address: IpAddress) -> Iterator[Finding
             where="node-local DNS",
             level=Level.WARN,
             diagnose=("kubectl get daemonsets -A",),
-            fix=("Restore the node-local DNS cache, unless the hosts themselves run one.",),
+            fix=(Fix("Restore the node-local DNS cache, unless the hosts themselves run one."),),
         )
 
 

@@ -10,7 +10,14 @@ import msgspec
 from rke2_acceptance.cluster.inventory.access import OUT_OF_REACH, Reason
 from rke2_acceptance.cluster.inventory.health_checks import find_check
 from rke2_acceptance.cluster.queries.context import VALUES, Measurement
-from rke2_acceptance.cluster.queries.findings import HINT_TYPES, Finding, Level, MixedHint, Urgency
+from rke2_acceptance.cluster.queries.findings import (
+    HINT_TYPES,
+    Finding,
+    Hint,
+    Level,
+    MixedHint,
+    Urgency,
+)
 from rke2_acceptance.cluster.queries.subjects import Subject  # noqa: TC001 - msgspec needs it
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.records.applylog.legacy_text import infer_reason_code
@@ -113,7 +120,7 @@ def decode_finding(entry: Mapping[str, Any]) -> Finding:
     names = _ATTRIBUTES | _GATE_ATTRIBUTES
     parts = {names[key]: value for key, value in entry.items() if key in names}
     if "hint" in parts:
-        parts["hint"] = HINT_TYPES.get(str(entry.get("hint_label")), str)(parts["hint"])
+        parts["hint"] = HINT_TYPES.get(str(entry.get("hint_label")), Hint)(parts["hint"])
         if isinstance(count := entry.get("diagnose_lines"), int):
             parts["hint"] = MixedHint(parts["hint"])
             parts["hint"].diagnose_lines = count

@@ -34,6 +34,7 @@ from rke2_acceptance.components.cilium.release import (
     check_no_other_cni,
     describe_pre_install_evidence,
     list_cilium_objects,
+    list_pool_warnings,
     list_possible_cni_warnings,
     list_release_warnings,
     summarize_cilium_installation,
@@ -87,7 +88,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.pods import Pods
     from rke2_acceptance.cluster.queries.kube.workloads import DaemonSets
     from rke2_acceptance.common.findings.verdicts import Verdict
-    from rke2_acceptance.components.cilium.endpoints import CiliumEndpoints
+    from rke2_acceptance.components.cilium.endpoints import CiliumEndpoints, CiliumNodes
     from rke2_acceptance.components.cilium.lan import CiliumLan
     from rke2_acceptance.components.cilium.release import CiliumRelease
     from rke2_acceptance.components.cilium.status import CiliumStatus
@@ -314,7 +315,13 @@ def test_each_pod_has_its_endpoint(
 
 @gate("E.7")
 def test_cilium_is_installed_as_designed(
-    cilium_release: CiliumRelease, cluster: Cluster, record: Record, rollouts: Rollouts, wait: Wait
+    *,
+    cilium_release: CiliumRelease,
+    ciliumnodes: CiliumNodes,
+    cluster: Cluster,
+    record: Record,
+    rollouts: Rollouts,
+    wait: Wait,
 ) -> None:
     """Runbook E: chart 1.20.1; VXLAN tunnel, kubeProxyReplacement false, Hubble enabled.
 
@@ -326,8 +333,14 @@ def test_cilium_is_installed_as_designed(
     record("installed", summary)
     require_no_findings(check_cilium_installation(installation, cluster))
     assert_cilium_rolled_out_after_start(rollouts, wait, cluster)
-    if warnings := list_release_warnings(installation):
-        record_warnings(record, warnings)
+    release_warnings = list_release_warnings(installation)
+    pool_warnings = list_pool_warnings(
+        installation,
+        lambda: {name: node.pod_cidrs for name, node in ciliumnodes.by_name().items()},
+        cluster,
+    )
+    record_warnings(record, [*release_warnings, *pool_warnings])
+    if release_warnings:
         require_no_findings(check_agents_prove_installation(rollouts.cilium.refresh()))
     states = (f"{name} ({state})" for name, state in summary["releases"].items())
     releases = join_words(states, "no release of Cilium")

@@ -417,9 +417,9 @@ def test_only_the_gateway_is_between(
     findings = check_traces_use_gateway(traces, node_routes, interfaces, cluster)
     require_only_warnings(record, (*warnings, *findings))
     traced_nodes = {trace.node for trace in traces if trace.has_tool}
-    record(
-        "observed", f"The gateway was the only hop {_describe_paths(cluster, len(traced_nodes))}."
-    )
+    position = "first" if any(trace.ends_in_silence for trace in traces) else "only"
+    paths = _describe_paths(cluster, len(traced_nodes))
+    record("observed", f"The gateway was the {position} hop {paths}.")
 
 
 @gate("F1.3300")

@@ -17,6 +17,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     PermanentFinding,
     combine_findings,
 )
@@ -39,6 +40,7 @@ from rke2_acceptance.cluster.queries.results import (
 )
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.common.messages.text import join_abbreviated
 from rke2_acceptance.components.nodes.pins import PIN_CAUSE, format_pin_hint
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
@@ -425,16 +427,53 @@ def _describe_setting(config: Mapping[str, str], key: str) -> str:
     return f"{key} is {excerpt(config[key]) if key in config else 'not set'}"
 
 
+def _parse_pod_pools(config: Mapping[str, str]) -> set[IPv4Network]:
+    """Return the ranges of Cilium's pool, or none if one of them is not a network."""
+    entries = config.get(_POD_POOL_KEY, "").replace(",", " ").split()
+    try:
+        return {IPv4Network(entry, strict=False) for entry in entries}
+    except ValueError:
+        return set()
+
+
+def list_pool_warnings(
+    installation: CiliumInstallation,
+    get_node_ranges: Callable[[], Mapping[str, Sequence[IPv4Network]]],
+    cluster: Cluster,
+) -> list[Finding]:
+    """Return a warning if a pool that is smaller than the pod network lacks a node's range."""
+    config = installation.config
+    if not isinstance(config, dict) or not _uses_cluster_pool(config):
+        return []
+    pools = list(collapse_addresses(_parse_pod_pools(config)))
+    if pools == [cluster.network.pods]:
+        return []
+    setting = _describe_setting(config, _POD_POOL_KEY)
+    ranges = value_or_unknown(get_node_ranges)
+    if isinstance(ranges, Unknown):
+        message = f"{setting}, and the nodes' ranges could not be compared with that"
+        return [Finding(message, details=[Finding(ranges.reason).observed], level=Level.WARN)]
+    outside = [
+        f"{cidr} of {excerpt(name)}"
+        for name, cidrs in ranges.items()
+        for cidr in cidrs
+        if not any(cidr.subnet_of(pool) for pool in pools)
+    ]
+    if not outside:
+        return []
+    message = (
+        f"{setting}, which lacks {join_abbreviated(outside)}; Cilium does not support changing an "
+        "entry that is in use, so put the old one back and only add new ones"
+    )
+    return [Finding(message, level=Level.WARN)]
+
+
 def _check_pod_pool(config: Mapping[str, str], cluster: Cluster) -> Iterator[Finding]:
     """Yield a finding unless the pool is inside the pod network and has a range for each node."""
     build_finding = partial(
         Finding, _describe_setting(config, _POD_POOL_KEY), hint=get_repair("H25.pod-cidr")
     )
-    entries = config.get(_POD_POOL_KEY, "").replace(",", " ").split()
-    try:
-        pools = {IPv4Network(entry, strict=False) for entry in entries}
-    except ValueError:
-        pools = set()
+    pools = _parse_pod_pools(config)
     if not pools or not all(pool.subnet_of(cluster.network.pods) for pool in pools):
         yield build_finding(expected=f"expected ranges inside {cluster.network.pods}")
         return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fnmatch import fnmatchcase
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +15,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Fix,
     combine_findings,
 )
+from rke2_acceptance.cluster.queries.kube.namespaces import PLATFORM_NAMESPACES
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import join_abbreviated
@@ -23,10 +25,17 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster, Node
     from rke2_acceptance.cluster.queries.kube.nodes import NodeList
+    from rke2_acceptance.cluster.queries.kube.pod_model import Toleration
     from rke2_acceptance.cluster.queries.kube.pods import Pod, PodList
 
 # Calico's Deployments tolerate the taints of servers, because the pod network depends on them.
 _CALICO_NAMESPACES = frozenset({"calico-system", "tigera-operator"})
+# Add-ons often tolerate every taint, so that they can run on any cluster.
+_ADD_ON_NAMESPACES = PLATFORM_NAMESPACES | {
+    *("cattle-*", "cert-manager", "cilium", "external-secrets", "flux-system", "gatekeeper-system"),
+    *("gpu-operator", "ingress-nginx", "istio-system", "kured", "kyverno", "metallb-system"),
+    *("monitoring", "node-feature-discovery", "openebs", "rook-ceph", "traefik", "velero"),
+}
 
 
 def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Findings:
@@ -34,6 +43,7 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
 
     System pods may run there, and so may pods that tolerate the servers' taint, unless they have
     or select the worker label. A toleration does not excuse a pod of the platform's namespace.
+    One without a key excuses a Deployment or a StatefulSet only in the namespace of an add-on.
     """
     move_workload = Fix(
         "Have its owner move or remove the workload. Tainting the server with NoSchedule keeps "
@@ -123,10 +133,31 @@ def _get_platform_workload_reason(pod: Pod, cluster: Cluster) -> str:
         return f"it selects nodes with {label.key}={label.value}"
     if _is_system_pod(pod, cluster):
         return ""
-    if _tolerates_server_taint(pod, cluster):
-        is_platform = pod.namespace == cluster.names.get("argocd_target_namespace", "platform")
-        return "it is in the platform's namespace, and tolerates the taint" if is_platform else ""
-    return f"neither a mirror pod nor a DaemonSet pod, owner {', '.join(pod.owners) or 'none'}"
+    return _get_untolerated_reason(pod, cluster)
+
+
+def _get_untolerated_reason(pod: Pod, cluster: Cluster) -> str:
+    """Return why no toleration excuses the pod, or an empty string if one does."""
+    tolerations = _list_server_tolerations(pod, cluster)
+    if not tolerations:
+        return f"neither a mirror pod nor a DaemonSet pod, owner {', '.join(pod.owners) or 'none'}"
+    if pod.namespace == cluster.names.get("argocd_target_namespace", "platform"):
+        return "it is in the platform's namespace, and tolerates the taint"
+    is_replica = not {"ReplicaSet", "StatefulSet"}.isdisjoint(pod.owners)
+    names_taint = any(toleration.key for toleration in tolerations)
+    if is_replica and not names_taint and not _is_add_on_namespace(pod.namespace, cluster):
+        return "it belongs to no known add-on, and tolerates the taint only without naming its key"
+    return ""
+
+
+def _is_add_on_namespace(namespace: str, cluster: Cluster) -> bool:
+    """Return whether the namespace is that of a known add-on, or the inventory lists it."""
+    patterns = (
+        *_ADD_ON_NAMESPACES,
+        cluster.names.get("argocd_namespace", "argocd"),
+        *(cluster.platform_namespaces or ()),
+    )
+    return any(fnmatchcase(namespace, pattern) for pattern in patterns)
 
 
 def _is_system_pod(pod: Pod, cluster: Cluster) -> bool:
@@ -135,10 +166,10 @@ def _is_system_pod(pod: Pod, cluster: Cluster) -> bool:
     return is_calico or pod.namespace == "kube-system" or pod.mirror or "DaemonSet" in pod.owners
 
 
-def _tolerates_server_taint(pod: Pod, cluster: Cluster) -> bool:
-    """Return whether the pod tolerates the inventory's taint, with or without its value."""
+def _list_server_tolerations(pod: Pod, cluster: Cluster) -> list[Toleration]:
+    """Return the pod's tolerations of the inventory's taint, with or without its value."""
     taint = cluster.control_plane_taint
     if taint is None:
-        return False
+        return []
     forms = (taint, Taint(taint.key, "", taint.effect))
-    return any(toleration.tolerates(form) for toleration in pod.tolerations for form in forms)
+    return [toleration for toleration in pod.tolerations if any(map(toleration.tolerates, forms))]

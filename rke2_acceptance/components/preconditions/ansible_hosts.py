@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Finding,
     Findings,
     Fix,
+    Level,
     combine_findings,
 )
 from rke2_acceptance.cluster.queries.host import files
@@ -376,9 +377,8 @@ def check_ansible_inventory(inventory: RenderedInventory, cluster: Cluster) -> F
     findings = [
         Finding(problem, hint=hint) for problem in _check_file_and_hosts(inventory, cluster)
     ]
-    if findings and inventory.has_locked_vault:
-        # The variables that were not read may supply what the file lacks.
-        return combine_findings((), [_LOCKED_VAULT_MESSAGE, *findings])
+    if any(finding.level is Level.UNKNOWN for finding in findings):
+        findings.insert(0, Finding(_LOCKED_VAULT_MESSAGE, level=Level.UNKNOWN))
     return combine_findings(findings, unknown)
 
 
@@ -432,15 +432,17 @@ def _check_file_and_hosts(inventory: RenderedInventory, cluster: Cluster) -> Ite
         {host.name: host for host in inventory.hosts},
         _get_expected_addresses(cluster),
     )
+    # The variables that were not read may correct a host's settings, but not the file or its hosts.
+    level = Level.UNKNOWN if inventory.has_locked_vault else Level.FAIL
     for name in (LOCALHOST, *expected_addresses):
         if (host := hosts.get(name)) is None:
             yield f"{name} is missing from Ansible's inventory"
             continue
         if name == LOCALHOST:
-            yield from _check_localhost(host)
+            yield from (Finding(problem, level=level) for problem in _check_localhost(host))
         if name in expected_addresses and not _list_decisive_templates(host, cluster):
             yield from (
-                Finding(problem, where=name)
+                Finding(problem, where=name, level=level)
                 for problem in _check_vm_host(host, expected_addresses[name], cluster)
             )
         # When a play names a host, a group with the same name takes precedence, even if empty.

@@ -20,7 +20,7 @@ from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.requests import CommandResult
 from rke2_acceptance.cluster.queries.results import Unknown, excerpt, stderr_reason
 from rke2_acceptance.common.findings.causes import Cause
-from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.common.messages.text import join_abbreviated, sanitize
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.vip.keepalived import (
     InstalledCheckScript,
@@ -49,6 +49,9 @@ _VARIABLE_ASSIGNMENT = re.compile(
 )
 _VARIABLE_REFERENCE = re.compile(
     r"\$(?:(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[A-Za-z_]\w*)(?::?[-=](?P<default>[^${}]*))?\})"
+)
+_SOURCE_COMMAND = re.compile(
+    r"(?:^|[;&|{(]|\b(?:then|else|do)\b)[ \t]*(?:\.|source)[ \t]+(?P<path>[^\s;&|]+)", re.MULTILINE
 )
 _UNRESOLVED_EXPANSION = re.compile(r"\$[A-Za-z_0-9{(@*]|`")
 # These messages of `keepalived -t` mean that a part of the design has no effect, or that a script
@@ -105,14 +108,33 @@ def _is_insecure_curl(line: str) -> bool:
     )
 
 
-def _normalize_script(text: str) -> str:
-    """Return the script with comments removed, lines joined and simple variables expanded."""
+def _list_overriding_files(text: str, network: Network) -> list[str]:
+    """Return the files that the script sources, if they can change what it probes."""
+    if len(text) > _MAX_SCRIPT_LENGTH:
+        return []
+    code = _normalize_script(text)
+    possible_defects = _list_defects(_normalize_script(text, may_be_overridden=True), network)
+    if set(possible_defects) <= set(_list_defects(code, network)):
+        return []
+    return [match["path"].strip("\"'") for match in _SOURCE_COMMAND.finditer(code)]
+
+
+def _normalize_script(text: str, *, may_be_overridden: bool = False) -> str:
+    """Return the script with comments removed, lines joined and simple variables expanded.
+
+    With `may_be_overridden`, what a sourced file can set stays unresolved: every default, and every
+    variable that is assigned before that file is read.
+    """
     joined = text.replace("\\\n", " ")
     code = "\n".join(line for line in joined.splitlines() if not line.lstrip().startswith("#"))
     # The statement `: "${NAME:=value}"` is another way to write `NAME="${NAME:=value}"`.
     code = _DEFAULT_ASSIGNMENT.sub(r"\2=\1", code)
+    start = 0
+    if may_be_overridden:
+        code = _VARIABLE_REFERENCE.sub(r"${\g<bare>\g<braced>}", code)
+        start = max((source.end() for source in _SOURCE_COMMAND.finditer(code)), default=0)
     values: dict[str, str] = {}
-    for match in _VARIABLE_ASSIGNMENT.finditer(code):
+    for match in _VARIABLE_ASSIGNMENT.finditer(code, start):
         unresolved = f"${match['name']}"
         value = unresolved if match["value"] is None else _expand_variables(match["value"], values)
         values[match["name"]] = value if len(value) <= _MAX_VALUE_LENGTH else unresolved
@@ -159,9 +181,20 @@ def list_keepalived_warnings(configuration: KeepalivedClusterConfig, cluster: Cl
     return [
         Finding(finding, where=config.node)
         for config in configuration.settings
-        for finding in _check_node_config(config, cluster)
+        for finding in (*_check_node_config(config, cluster), *_check_sources(config, cluster))
         if get_level(finding) is Level.WARN
     ]
+
+
+def _check_sources(node_config: KeepalivedNodeConfig, cluster: Cluster) -> Iterator[Finding]:
+    """Yield a warning if a file that was not read may send the check script's probes elsewhere."""
+    text = node_config.script and node_config.script.text
+    if isinstance(text, str) and (paths := _list_overriding_files(text, cluster.network)):
+        yield Finding(
+            f"the check script sources {join_abbreviated([excerpt(path) for path in paths])}, "
+            "which was not read and can override what it probes; check that it probes 127.0.0.1",
+            level=Level.WARN,
+        )
 
 
 def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> Iterator[str]:
@@ -210,7 +243,13 @@ def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -
         ("unicast_src_ip", instance.source or str(node.address), str(node.address)),
         ("unicast_peer", ", ".join(sorted(instance.peers)), ", ".join(sorted(others))),
     )
-    if addresses != [vip]:
+    hosts = _map_host_addresses(cluster)
+    if taken := [address.ip for address in instance.addresses if str(address.ip) in hosts]:
+        yield Finding(
+            f"virtual_ipaddress has {taken[0]}, which is the address of {hosts[str(taken[0])]}",
+            expected=f"expected only {vip}",
+        )
+    elif addresses != [vip]:
         yield Finding(
             f"virtual_ipaddress is {_format_value(', '.join(addresses))}",
             expected=f"expected {vip}",
@@ -233,6 +272,20 @@ def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -
             "nopreempt is set, so the VIP would not come back to the higher priority",
             level=Level.FAIL if must_reclaim else Level.WARN,
         )
+
+
+def _map_host_addresses(cluster: Cluster) -> dict[str, str]:
+    """Return the host of each address that the inventory gives to one."""
+    hosts = [(address, node.name) for node in cluster.nodes for address in node.ip_addresses]
+    others = (cluster.bastion, cluster.gateway, *cluster.proxmox)
+    names = {str(host.address): host.name for host in others if host}
+    if cluster.bastion and cluster.bastion.lan_address:
+        hosts.append((cluster.bastion.lan_address, cluster.bastion.name))
+    if cluster.ceph:
+        hosts += [(monitor, "a Ceph monitor") for monitor in cluster.ceph.monitors]
+    names |= {str(address): name for address, name in hosts}
+    names.pop(str(cluster.network.vip), None)
+    return names
 
 
 def _check_tracked_script(

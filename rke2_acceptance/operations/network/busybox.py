@@ -25,6 +25,9 @@ WEB_ROOT: Final = "/www"
 _MTU_FILE: Final = "/sys/class/net/eth0/mtu"
 # The headers of IP and of TCP with timestamps take this much of a packet.
 _HEADER_BYTES: Final = {4: 52, 6: 72}
+# Cilium leaves eth0 at the host's MTU, and takes VXLAN's 50 bytes off the pod's default route.
+# busybox cannot show a route's MTU, so a packet of each size is tested.
+_ROUTE_OVERHEADS: Final = (0, 50)
 TIMED_OUT: Final = "timed out"
 
 _WGET: Final = "wget -q -Y off -O /dev/null"
@@ -52,14 +55,15 @@ _TIMEOUT_STATUSES: Final = (143, 124)
 
 
 def build_server_command() -> tuple[str, ...]:
-    """Return the command of a test pod, which serves one small and two large files.
+    """Return the command of a test pod, which serves one small and some large files.
 
     A large file fills exactly one packet. A longer one would be sent with segmentation offload,
     and virtual links pass such packets whatever their MTU is.
     """
     large_files = (
-        f'head -c "$mtu" /dev/zero | tail -c +{header + 1} >large{family}'
+        f'head -c "$mtu" /dev/zero | tail -c +{header + overhead + 1} >large{family}-{overhead}'
         for family, header in _HEADER_BYTES.items()
+        for overhead in _ROUTE_OVERHEADS
     )
     steps = (
         f"cd {WEB_ROOT}",
@@ -102,13 +106,14 @@ def build_probe_command(
 def _format_command(probe: Probe, question: DnsQuestion, seconds: int) -> str:
     """Return the command of a probe whose endpoint is in the variable `a`."""
     paths = {
-        Kind.TCP: "small",
-        Kind.SERVICE: "small",
-        Kind.LARGE: f"large{probe.family}",
-        Kind.API: "",
+        Kind.TCP: ["small"],
+        Kind.SERVICE: ["small"],
+        Kind.LARGE: [f"large{probe.family}-{overhead}" for overhead in _ROUTE_OVERHEADS],
+        Kind.API: [""],
     }
     if probe.kind in paths:
-        return f'timeout {seconds} {_WGET} "http://$a/{paths[probe.kind]}"'
+        urls = " ".join(f'"http://$a/{path}"' for path in paths[probe.kind])
+        return f"timeout {seconds} {_WGET} {urls}"
     if probe.kind is Kind.BURST:
         options = f"-type=a -timeout=1 -retry={_DATAGRAMS_PER_FLOW}"
         return f'nslookup {options} {shlex.quote(question.name)} "$a"'

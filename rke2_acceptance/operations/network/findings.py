@@ -7,6 +7,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.cluster.queries.host.forwarding import FIND_SYSCTL_COMMAND, FORWARDING_SETTINGS
 from rke2_acceptance.cluster.queries.kube.model import Reference
@@ -408,7 +409,8 @@ def _describe_mtu(explanation: Explanation, evidence: Evidence) -> _Draft:
     backend = _get_backend(explanation, evidence)
     # The large packet is the response, so it comes from the probe's target.
     size = max(evidence.pod_mtus.get(probe.target, 0) for probe in explanation.probes)
-    needed = size + (backend.overhead if backend else 0)
+    # Cilium leaves the pod's MTU at that of the host, and lowers the MTU of the pod's route.
+    needed = size + (backend.overhead if backend and evidence.cni is not Cni.CILIUM else 0)
     hosts = {
         node: evidence.hosts[node]
         for node in list_suspect_hosts(explanation)
@@ -416,8 +418,7 @@ def _describe_mtu(explanation: Explanation, evidence: Evidence) -> _Draft:
     }
     mtus = {node: host.mtu for node, host in hosts.items() if host.mtu}
     smallest = min(mtus.values(), default=needed)
-    # Cilium leaves the pod's MTU at that of the host, and lowers the MTU of the pod's route.
-    too_small = [node for node, mtu in mtus.items() if mtu == smallest < needed and mtu != size]
+    too_small = [node for node, mtu in mtus.items() if mtu == smallest < needed]
     nodes = too_small or explanation.nodes
     if explanation.scope is Scope.NODE or too_small:
         place = f"on the way to or from pods on {join_abbreviated(nodes)}"
@@ -432,7 +433,7 @@ def _describe_mtu(explanation: Explanation, evidence: Evidence) -> _Draft:
         nodes=too_small,
     )
     if size:
-        draft.observed.append(f"the pods' MTU is {size}")
+        draft.observed.append(f"eth0 in the pods has MTU {size}")
     draft.observed += [
         f"{hosts[node].interface} on {node} has MTU {mtu}" for node, mtu in mtus.items()
     ]

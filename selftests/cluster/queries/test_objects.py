@@ -1,5 +1,7 @@
 """Tests of gates B.6, C.4, C.7 and C.8, which check Node and Pod objects."""
 
+from dataclasses import replace
+
 import pytest
 
 from selftests.components.cilium.verdicts import expect
@@ -211,6 +213,27 @@ def test_a_pod_that_tolerates_the_servers_taint_only_warns(key, labels, verdict)
 def test_a_toleration_does_not_excuse_a_pod_of_the_platform():
     pod = pod_object("portal", CP, "platform", spec={"tolerations": [{"operator": "Exists"}]})
     expect(world_with_pods(pod), "C.8", "FAIL")
+
+
+@pytest.mark.parametrize(
+    ("namespace", "owner", "keys", "verdict"),
+    [
+        ("customer-4711", "ReplicaSet", [""], "FAIL"),
+        ("customer-4711", "StatefulSet", ["", "node.kubernetes.io/not-ready"], "FAIL"),
+        ("customer-4711", "ReplicaSet", ["", "node-role.kubernetes.io/control-plane"], "PASS"),
+        ("customer-4711", "Job", [""], "PASS"),
+        ("tigera-operator", "ReplicaSet", [""], "PASS"),
+        ("cattle-monitoring-system", "StatefulSet", [""], "PASS"),
+        ("argocd", "ReplicaSet", [""], "PASS"),
+        ("own-operator", "ReplicaSet", [""], "PASS"),
+    ],
+)
+def test_a_blanket_toleration_excuses_only_the_replicas_of_add_ons(namespace, owner, keys, verdict):
+    spec = {"tolerations": [{"key": key, "operator": "Exists"} for key in keys]}
+    world = world_with_pods(pod_object("web", CP, namespace, owners=(owner,), spec=spec))
+    world.cluster = replace(world.cluster, platform_namespaces=("own-*",))
+    outcome = expect(world, "C.8", verdict)
+    assert ("remarks" in outcome.facts) is (verdict == "PASS")
 
 
 def test_a_terminating_pod_still_counts():

@@ -1,6 +1,7 @@
 """Tests of F1: the verdicts on the gateway's routes and filters and on the nodes' probes."""
 
 import json
+from functools import partial
 from ipaddress import IPv4Address
 
 import pytest
@@ -20,6 +21,7 @@ from rke2_acceptance.components.ceph.network.address_conflicts import (
 from rke2_acceptance.components.ceph.network.ceph_routing import RoutingConfig, RoutingVariables
 from rke2_acceptance.components.ceph.network.hops import (
     Trace,
+    Traceroutes,
     check_traces_use_gateway,
     parse_traceroute,
 )
@@ -41,6 +43,8 @@ from rke2_acceptance.components.ceph.network.routes import (
     parse_interfaces,
 )
 from rke2_acceptance.components.nodes.network import PingResult
+from selftests.components.capture_client import CaptureClient
+from selftests.components.captured import Captured
 from selftests.components.ceph.verdicts import get_verdict_or_warning
 from selftests.components.world import wetopi
 
@@ -324,3 +328,41 @@ def test_a_wider_route_fails_only_if_it_takes_cephs_traffic(on_node, on_gateway,
         )
         == verdict
     )
+
+
+@pytest.mark.parametrize("address", [CEPH_ADDRESS, "203.0.113.31"])
+@pytest.mark.parametrize("is_in_route", [False, True])
+def test_the_next_hop_must_be_the_gateways_address_on_the_node_lan(address, is_in_route):
+    hops = parse_traceroute(f" 1  {GATEWAY if is_in_route else address}  1 ms\n 2  {MONITOR}  1 ms")
+    lookup = route(f'[{{"dst":"{MONITOR}","gateway":"{address}","dev":"eth0"}}]')
+    traces = [Trace(node.name, MONITOR, hops) for node in CLUSTER.nodes]
+    lookups = {MONITOR: lookup if is_in_route else THROUGH}
+    routes = [HostRoutes(node.name, (), lookups) for node in CLUSTER.nodes]
+    first, *_ = check_traces_use_gateway(traces, routes, INTERFACES, CLUSTER)
+    assert first.expected == "must be an address of the gateway on the node LAN"
+
+
+SILENT = " 1  10.72.0.2  0.2 ms\n 2  * * *\n 3  * * *\n 4  * * *"
+CONNECTED = Captured("", "", f"Connection to {MONITOR} 3300 port [tcp/*] succeeded!\n", 0)
+TIMED_OUT = Captured(
+    "", "", f"nc: connect to {MONITOR} port 3300 (tcp) timed out: In progress\n", 1
+)
+
+
+@pytest.mark.parametrize(
+    ("text", "nc", "verdict"),
+    [
+        (SILENT, CONNECTED, "WARN"),
+        (SILENT, TIMED_OUT, "FAIL"),
+        (SILENT.replace("10.72.0.2", "10.72.0.9"), CONNECTED, "FAIL"),
+        (SILENT.replace("0.2 ms", "0.2 ms !X"), CONNECTED, "FAIL"),
+        (SILENT.replace("3  * * *", "3  10.9.9.9  1 ms"), CONNECTED, "FAIL"),
+        (f" 1  10.72.0.2  0.2 ms\n 2  {MONITOR}  1 ms", None, "PASS"),
+    ],
+)
+def test_a_silent_monitor_only_warns_if_one_of_its_ports_is_open(text, nc, verdict):
+    client = CaptureClient({"traceroute": Captured("", text, "", 0), "nc": nc})
+    traces = Traceroutes(CLUSTER, client).to_monitors()
+    routes = [HostRoutes(node.name, (), {MONITOR: THROUGH}) for node in CLUSTER.nodes]
+    check = partial(check_traces_use_gateway, traces, routes, INTERFACES, CLUSTER)
+    assert get_verdict_or_warning(check) == verdict

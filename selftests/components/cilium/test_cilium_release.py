@@ -137,3 +137,13 @@ class TestWithoutDeployedRelease:
 def test_overlapping_pools_are_counted_once(world):
     world.config["cluster-pool-ipv4-cidr"] = "10.64.0.0/22 10.64.2.0/23"
     expect(world, "E.7", "FAIL", "expected room for a /24 on each of 6 nodes")
+
+
+@pytest.mark.parametrize(
+    ("pool", "outside"),
+    [("10.64.0.0/16", ""), ("10.64.0.0/16 10.65.0.0/16", ""), ("10.65.0.0/16", "10.64.0.0/24 of")],
+)
+def test_a_smaller_pool_warns_if_it_lacks_the_range_of_a_node(world, pool, outside):
+    world.config["cluster-pool-ipv4-cidr"] = pool
+    warnings = expect(world, "E.7", "PASS").facts.get("remarks", [])
+    assert [outside in warning for warning in warnings] == [True] * bool(outside)

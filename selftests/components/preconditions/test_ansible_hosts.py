@@ -288,6 +288,17 @@ def test_a_problem_beside_a_locked_vault_is_inconclusive():
         check_ansible_inventory(inventory, CLUSTER)
 
 
+def test_a_locked_vault_excuses_neither_an_open_file_nor_a_missing_host():
+    hosts = vms()
+    del hosts["rke-cp03"]
+    parsed = parse_ansible_hosts(grouped(hosts))
+    facts = replace(PRIVATE, mode=0o644)
+    inventory = RenderedInventory("hosts.json", facts, parsed, has_locked_vault=True)
+    mode, missing = check_ansible_inventory(inventory, CLUSTER)
+    assert "0644" in mode
+    assert "rke-cp03 is missing" in missing
+
+
 def test_missing_and_unknown_vms_and_an_open_file_are_named():
     hosts = vms()
     del hosts["rke-cp03"]

@@ -80,6 +80,24 @@ def test_the_check_script(command, reply, verdict, expected_text):
     run_gate(world, "B.7").expect(verdict, expected_text)
 
 
+@pytest.mark.parametrize(
+    ("assignment", "warns"),
+    [
+        (". /etc/default/check\nHOST=${HOST:-127.0.0.1}", True),
+        ('source "/etc/default/check"; : "${HOST:=127.0.0.1}"\nHOST=${HOST:-localhost}', True),
+        ("HOST=127.0.0.1\nF=/etc/default/check\n[ -r $F ] && . $F", True),
+        ("HOST=127.0.0.1\nif true; then . /etc/default/check; fi", True),
+        (". /etc/default/check\nHOST=127.0.0.1", False),
+        ("# . /etc/default/check\nHOST=${HOST:-127.0.0.1}", False),
+    ],
+)
+def test_a_sourced_file_warns_if_it_can_override_what_is_probed(assignment, warns):
+    world = healthy()
+    world.say(CP, CAT_CHECK, Reply(VARIABLES.replace("HOST=127.0.0.1", assignment)))
+    warnings = run_gate(world, "B.7").expect("PASS").facts.get("remarks", [])
+    assert ["`/etc/default/check`" in warning for warning in warnings] == [True] * warns
+
+
 def test_failing_script_on_an_unready_server_is_inconclusive():
     world = healthy()
     world.say(CP, CURL, Reply("\n000", rc=7))

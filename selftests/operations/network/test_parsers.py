@@ -3,6 +3,7 @@
 import json
 import random
 import re
+import subprocess
 
 import pytest
 
@@ -152,3 +153,16 @@ def test_explain_and_the_manual_have_every_code():
     assert (
         set(list_codes("network")) == codes == set(re.findall(r"\*\*`(network\.[a-z-]+)`", manual))
     )
+
+
+@pytest.mark.parametrize("route_mtu", [1500, 1450])
+def test_one_download_fills_a_packet_with_or_without_ciliums_route(tmp_path, route_mtu):
+    (tmp_path / "mtu").write_text("1500\n")
+    script = busybox.build_server_command()[-1].partition(" && exec httpd")[0]
+    script = script.replace(busybox.WEB_ROOT, ".").replace("/sys/class/net/eth0/", "")
+    subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True)
+    for family, header in ((4, 52), (6, 72)):
+        probe = Probe(Kind.LARGE, "a", "b", "10.42.0.2", family=family)
+        command = busybox.build_probe_command([probe], busybox.DnsQuestion("name"), 1)[-1]
+        names = re.findall(r'"http://\$a/([^"]+)"', command)
+        assert route_mtu in [(tmp_path / name).stat().st_size + header for name in names]

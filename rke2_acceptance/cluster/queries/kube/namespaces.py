@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, ClassVar, Final
 
 from msgspec import field
 
@@ -24,6 +24,16 @@ from rke2_acceptance.cluster.queries.requests import KubeGet
 
 if TYPE_CHECKING:
     from datetime import datetime
+
+PLATFORM_NAMESPACES: Final = frozenset(
+    {
+        *("kube-system", "calico-system", "calico-apiserver", "tigera-operator", "kube-flannel"),
+        *("cattle-system", "cattle-fleet-system", "system-upgrade", "longhorn-system"),
+        *("ceph-csi", "ceph-csi-rbd", "ceph-csi-cephfs", "vmware-system-csi", "kube-vip"),
+        "local-path-storage",
+    }
+)
+"""The namespaces of the system, and of the add-ons that provide its network and storage."""
 
 
 class Namespaces(Observer):

@@ -8,6 +8,7 @@ from re import Pattern
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, Fix, Level
+from rke2_acceptance.cluster.queries.host.tcp import TcpResult
 from rke2_acceptance.cluster.queries.query import Observer, Query, query
 from rke2_acceptance.cluster.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.cluster.queries.results import (
@@ -19,8 +20,9 @@ from rke2_acceptance.cluster.queries.results import (
     value_or_unknown,
 )
 from rke2_acceptance.common.messages.text import join_abbreviated
-from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs
+from rke2_acceptance.components.ceph.inventory_keys import list_node_monitor_pairs, require_ceph
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, Interface, NoRoute
+from rke2_acceptance.components.ceph.network.tcp_probe import TcpProbes
 from rke2_acceptance.components.ceph.problems import (
     Problems,
     build_inconclusive_error,
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
 
+_EXPECTED_FIRST_HOP: Final = "must be an address of the gateway on the node LAN"
 # These errors come from an incompatible traceroute, or from one that requires root (BusyBox).
 _UNUSABLE_TRACEROUTE: Final = re.compile(
     r"(?:invalid|unrecognized) option|socket: Operation not permitted"
@@ -69,6 +72,16 @@ class Trace(NamedTuple):
     hops: tuple[Hop, ...] | Unknown
     tool: str = "traceroute"
     has_tool: bool = True
+    is_port_open: bool = False  # This is measured only if the trace ends in silence.
+
+    @property
+    def ends_in_silence(self) -> bool:
+        """Return whether the first hop has passed the probes on, and no later hop has replied."""
+        if isinstance(self.hops, Unknown) or len(self.hops) < 2:
+            return False
+        first, *later = self.hops
+        is_forwarded = bool(first.addresses) and not first.annotations
+        return is_forwarded and not any(hop.addresses for hop in later)
 
 
 class Traceroutes(Observer):
@@ -77,7 +90,17 @@ class Traceroutes(Observer):
     @query
     def to_monitors(self) -> Query[tuple[Trace, ...]]:
         """Return the hops from each node to each monitor."""
-        return tuple((yield [self._trace(*pair) for pair in list_node_monitor_pairs(self.cluster)]))
+        traces = yield [self._trace(*pair) for pair in list_node_monitor_pairs(self.cluster)]
+        return tuple((yield [self._probe_if_silent(trace) for trace in traces]))
+
+    def _probe_if_silent(self, trace: Trace) -> Query[Trace]:
+        """Connect to a monitor that did not reply, because its firewall may drop only UDP."""
+        if not self.or_placeholder(lambda: trace.ends_in_silence, placeholder=True):
+            return trace
+        probe_port = self.observer_for(TcpProbes).probe_port
+        ports = require_ceph(self.cluster).ports
+        probes = yield [probe_port(trace.node, trace.monitor, port) for port in ports]
+        return trace._replace(is_port_open=any(probe.result is TcpResult.OPEN for probe in probes))
 
     def _trace(self, node: str, monitor: IPv4Address) -> Query[Trace]:
         """Trace the route from a node to a monitor with traceroute, or else with tracepath."""
@@ -181,13 +204,20 @@ def check_traces_use_gateway(
 ) -> Findings:
     """Return a finding for each trace that does not go through the gateway to the monitor.
 
-    The next hop of the node's route and hop 1 must be addresses of the gateway. They may differ,
-    because Linux replies from an interface's primary address. Hop 2 must be the monitor.
+    The next hop of the node's route and hop 1 must be addresses of the gateway on the node LAN.
+    They may differ, because Linux replies from an interface's primary address. Hop 2 must be the
+    monitor. If that is silent although one of its ports is open, there is only a warning.
 
     The runbook traces from one server. If a server could trace, a node without a tool therefore
     gets only a warning, and its route is still checked.
     """
-    gateway_addresses = {address for interface in interfaces for address in interface.addresses}
+    node_lan = cluster.network.node_lan
+    gateway_addresses = {
+        address
+        for interface in interfaces
+        for address in interface.addresses
+        if node_lan is None or address in node_lan
+    }
     routes_by_host = {routes.host: routes for routes in node_routes}
     servers = {node.name for node in cluster.control_planes}
     needs_tool = not any(trace.has_tool and trace.node in servers for trace in traces)
@@ -207,7 +237,13 @@ def check_traces_use_gateway(
             f"only the route was checked on {join_abbreviated(untraced)}, where there is no "
             "usable traceroute or tracepath"
         )
-        return (*findings, Finding(message, level=Level.WARN))
+        findings += (Finding(message, level=Level.WARN),)
+    if silent := sorted({trace.monitor for trace in traces if trace.is_port_open}):
+        message = (
+            f"traces to {join_abbreviated(list(map(str, silent)))} get no reply after the first "
+            "hop, so later hops were not checked; TCP connects, so a firewall probably drops UDP"
+        )
+        findings += (Finding(message, level=Level.WARN),)
     return findings
 
 
@@ -228,15 +264,21 @@ def _check_trace(
         yield Finding(f"the route to {monitor} does not use a gateway", details=[str(route)])
     else:
         if route.gateway not in gateway_addresses:
-            yield f"the route to {monitor} goes through {route.gateway}, not through the gateway"
+            yield Finding(
+                f"the route to {monitor} goes through {route.gateway}",
+                expected=_EXPECTED_FIRST_HOP,
+            )
         if isinstance(trace.hops, tuple):
             yield from _check_gateway_then_monitor(
-                trace.hops, set(map(str, gateway_addresses)), str(monitor)
+                trace.hops,
+                set(map(str, gateway_addresses)),
+                str(monitor),
+                may_be_silent=trace.is_port_open,
             )
 
 
 def _check_gateway_then_monitor(
-    hops: tuple[Hop, ...], gateway_addresses: set[str], monitor: str
+    hops: tuple[Hop, ...], gateway_addresses: set[str], monitor: str, *, may_be_silent: bool
 ) -> Problems:
     """Yield a problem unless hop 1 is the gateway and hop 2 is the monitor."""
     hint = f"on that node: traceroute -n {monitor}"
@@ -249,20 +291,18 @@ def _check_gateway_then_monitor(
         yield Unknown(
             make_finding(
                 f"hop 1 to {monitor} does not reply",
-                expected="must be an address of the gateway",
+                expected=_EXPECTED_FIRST_HOP,
                 may_be_effect=True,
             )
         )
     elif not gateway_addresses.issuperset(first):
-        yield make_finding(
-            f"hop 1 to {monitor} is {' '.join(first)}", expected="must be an address of the gateway"
-        )
+        yield make_finding(f"hop 1 to {monitor} is {' '.join(first)}", expected=_EXPECTED_FIRST_HOP)
     if not second and (monitor,) in later:
         hint = "wait and retry: the monitor may be rate-limiting its replies"
         yield Unknown(
             make_finding(f"hop 2 does not reply, but {monitor} replies at a later hop", hint=hint)
         )
-    elif second != (monitor,):
+    elif second != (monitor,) and not may_be_silent:
         yield make_finding(
             f"hop 2 is not the monitor {monitor}",
             may_be_effect=gateway_addresses.issuperset(second),

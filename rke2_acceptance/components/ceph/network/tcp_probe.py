@@ -51,25 +51,17 @@ class TcpProbes(Observer):
     def msgr2(self) -> Query[tuple[PortProbe, ...]]:
         """Connect from each node to port 3300 of each monitor, and return the results."""
         return tuple(
-            (
-                yield [
-                    self._probe_port(*pair, 3300) for pair in list_node_monitor_pairs(self.cluster)
-                ]
-            )
+            (yield [self.probe_port(*pair, 3300) for pair in list_node_monitor_pairs(self.cluster)])
         )
 
     @query
     def msgr1(self) -> Query[tuple[PortProbe, ...]]:
         """Connect from each node to port 6789 of each monitor, and return the results."""
         return tuple(
-            (
-                yield [
-                    self._probe_port(*pair, 6789) for pair in list_node_monitor_pairs(self.cluster)
-                ]
-            )
+            (yield [self.probe_port(*pair, 6789) for pair in list_node_monitor_pairs(self.cluster)])
         )
 
-    def _probe_port(self, node: str, monitor: IPv4Address, port: int) -> Query[PortProbe]:
+    def probe_port(self, node: str, monitor: IPv4Address, port: int) -> Query[PortProbe]:
         """Connect to a monitor's port with nc, and fall back to bash's `/dev/tcp`."""
         connect_timeout = self.cluster.limits.ceph_port
         timeout = connect_timeout + self.cluster.limits.command

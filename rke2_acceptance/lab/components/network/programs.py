@@ -6,11 +6,12 @@ from functools import partial
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
+from rke2_acceptance.cluster.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import networking
 from rke2_acceptance.lab.cluster.containers import Container
 from rke2_acceptance.lab.cluster.networking import PodConnectionOutcome
-from rke2_acceptance.lab.components.network.state import POD_MTU
+from rke2_acceptance.lab.components.network.state import HOST_MTU, POD_MTU
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
@@ -31,7 +32,9 @@ def add_kernel_files(world: World, pod: KubeObject, container: Container) -> Non
     files = container.host.files
     uid = pod["metadata"]["uid"]
     files.add_file("/dev/zero", bytes(_JUMBO_MTU), 0o444)
-    files.add_file("/sys/class/net/eth0/mtu", f"{POD_MTU}\n".encode(), 0o444)
+    # Cilium lowers only the MTU of the pod's default route, which busybox does not show.
+    mtu = HOST_MTU if world.layout.cni is Cni.CILIUM else POD_MTU
+    files.add_file("/sys/class/net/eth0/mtu", f"{mtu}\n".encode(), 0o444)
     files.add_file("/proc/net/snmp", partial(_render_counters, world, uid, 4), 0o444)
     files.add_file("/proc/net/snmp6", partial(_render_counters, world, uid, 6), 0o444)
     volumes = {volume["name"] for volume in pod["spec"].get("volumes", ()) if "emptyDir" in volume}

@@ -7,7 +7,7 @@ import asyncio
 import ipaddress
 from collections.abc import Iterable
 from importlib import import_module
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import containers, networking
@@ -18,7 +18,12 @@ from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import ShellExitError, Streams
-from rke2_acceptance.lab.tools.call import UNRECOGNIZED_OPTION_TEMPLATE, Invocation, UsageError
+from rke2_acceptance.lab.tools.call import (
+    UNRECOGNIZED_OPTION_TEMPLATE,
+    Invocation,
+    ParsedOptions,
+    UsageError,
+)
 
 _DEFAULT_TIMEOUT_SECONDS = 900.0
 
@@ -214,15 +219,22 @@ def _print_addresses(call: Invocation, name: str, addresses: Iterable[str] | Non
 
 
 async def run_busybox_wget(call: Invocation, pod: KubeObject) -> int:
-    """Simulate `wget -qO- [-T SECONDS] URL`, printing the page or an error."""
+    """Simulate `wget -qO- [-T SECONDS] URL…`, which ends at the first error."""
     options = call.parse_options(
         "-q|--quiet --spider", "-O|--output-document -T|--timeout -Y", UNRECOGNIZED_OPTION_TEMPLATE
     )
+    for url in options.positional or [""]:
+        if status := await _download(call, pod, options, urlsplit(url)):
+            return status
+    return 0
+
+
+async def _download(
+    call: Invocation, pod: KubeObject, options: ParsedOptions, url: SplitResult
+) -> int:
+    """Print the page at one URL or an error, and return wget's exit status."""
     downloads = "--spider" not in options
-    url, store = (
-        urlsplit(options.positional[0] if len(options.positional) == 1 else ""),
-        call.world.objects,
-    )
+    store = call.world.objects
     to_file = downloads and options.get("-O") not in {"-", "/dev/null"}
     if url.scheme != "http" or not url.hostname or to_file:
         raise UsageError(f"wget: the lab supports only `-O- http://HOST`, not {call.arguments}")

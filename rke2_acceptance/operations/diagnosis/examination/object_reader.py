@@ -20,6 +20,7 @@ from rke2_acceptance.cluster.queries.kube import objects
 from rke2_acceptance.cluster.queries.kube.events import Event
 from rke2_acceptance.cluster.queries.kube.lists import get_objects, get_pods
 from rke2_acceptance.cluster.queries.kube.model import decode, decode_page
+from rke2_acceptance.cluster.queries.kube.namespaces import PLATFORM_NAMESPACES
 from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.cluster.queries.kube.pod_model import PodObject
 from rke2_acceptance.cluster.queries.requests import (
@@ -57,14 +58,6 @@ _MAX_EVENTS: Final = 100
 _TAIL_LINES: Final = (500, 20)
 """The API's limit of bytes cuts off the end of a log, so fewer lines are requested if it does."""
 _RECENT_SECONDS: Final = 900
-_PLATFORM_NAMESPACES: Final = frozenset(
-    {
-        *("kube-system", "calico-system", "calico-apiserver", "tigera-operator", "kube-flannel"),
-        *("cattle-system", "cattle-fleet-system", "system-upgrade", "longhorn-system"),
-        *("ceph-csi", "ceph-csi-rbd", "ceph-csi-cephfs", "vmware-system-csi", "kube-vip"),
-        "local-path-storage",
-    }
-)
 _OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
 _LOG_IS_GONE: Final = (b"unable to retrieve container logs", b"failed to try resolving symlinks")
 """The kubelet sends these in place of a log, with the status 200."""
@@ -76,7 +69,7 @@ def is_platform_namespace(cluster: Cluster, namespace: str) -> bool:
         return True
     patterns = cluster.platform_namespaces or ()
     is_listed = any(fnmatchcase(namespace, pattern) for pattern in patterns)
-    return is_listed or namespace in _PLATFORM_NAMESPACES
+    return is_listed or namespace in PLATFORM_NAMESPACES
 
 
 class LogIsGoneError(InconclusiveError):

@@ -87,13 +87,14 @@ def test_the_driver_left_no_error_without_a_success(
     STOP: any acceptance step (b)-(e) failing.
     """
     logs, names = volume.fetch_driver_logs()
-    summary = summarize_csi_logs(logs, names)
+    summary = summarize_csi_logs(logs, names, volume.deleted_volume)
     record("logs", summary)
     findings = check_csi_errors_resolved(logs, names, volume.deleted_volume)
     require_only_warnings(record, (*findings, *volume.list_earlier_restarts()))
     errors = format_count(summary["errors of this volume"], "error")
+    conclusion = "The warnings say what remains unclear." if findings else "None is unresolved."
     record(
         "observed",
         f"The driver logged {format_count(summary['lines'], 'line')}, with {errors} about this "
-        "volume. None is unresolved.",
+        f"volume. {conclusion}",
     )

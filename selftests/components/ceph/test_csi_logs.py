@@ -143,10 +143,68 @@ def test_a_sidecars_error_about_a_deleted_volume_warns(container, text, deleted_
     assert finding.level == level
 
 
+def error(text):
+    return f"E{INFO[1:]} {text}"
+
+
+def list_levels(logs, deleted_volume="pvc-1111"):
+    return [item.level for item in check_csi_errors_resolved(logs, VOLUME_NAMES, deleted_volume)]
+
+
+def test_a_sidecar_that_exits_with_its_error_fails():
+    logs = log(GOOD) + log(f"F{INFO[1:]} cannot patch pvc-1111", container="csi-attacher")
+    assert list_levels(logs) == ["FAIL"]
+
+
+@pytest.mark.parametrize(
+    ("line", "deleted_volume", "levels"),
+    [
+        (error("pvc-1111 All attempts fail:"), "pvc-1111", []),
+        (error("pvc-1111 All attempts fail:"), "", ["FAIL"]),
+        (error("pvc-1111 GRPC error: All attempts fail:"), "pvc-1111", ["FAIL"]),
+        (error("pvc-1111 All attempts fail: timed out"), "pvc-1111", ["FAIL"]),
+        (f"F{INFO[1:]} pvc-1111 omap not found", "pvc-1111", ["FAIL"]),
+        (error("failed to get image id csi-vol-2222: ret=-5"), "pvc-1111", ["FAIL"]),
+    ],
+)
+def test_a_known_error_is_harmless_only_in_its_healthy_form(line, deleted_volume, levels):
+    assert list_levels(log(GOOD, line), deleted_volume) == levels
+
+
+def test_a_success_of_another_container_leaves_a_warning():
+    (failed,), (succeeded,) = log(LAST, container="csi-provisioner"), log(GOOD)
+    logs = [PodLog(failed.pod, failed.entries + succeeded.entries)]
+    (finding,) = check_csi_errors_resolved(logs, VOLUME_NAMES, "pvc-1111")
+    assert (finding.level, "failed to delete image" in finding) == ("WARN", True)
+
+
+def test_many_different_errors_give_few_warnings():
+    lines = [error(f"pvc-1111 has problem {letter}") for letter in "abcdefgh"]
+    logs = log(GOOD) + log(*lines, container="csi-attacher")
+    *quoted, rest = check_csi_errors_resolved(logs, VOLUME_NAMES, "pvc-1111")
+    assert (len(quoted), "3 more errors" in rest) == (5, True)
+
+
+@pytest.mark.parametrize(
+    ("line", "levels"),
+    [
+        (error("connecting failed: rados: ret=-110, Connection timed out"), ["WARN"]),
+        (error("health check failed: code = DeadlineExceeded"), ["WARN"]),
+        (error("dial tcp 10.43.0.1:443: i/o timeout"), ["WARN"]),
+        (error("pvc-1111 GRPC error: context deadline exceeded"), ["WARN"]),
+        (error('Get "https://api/leases?timeout=5s": connection refused'), []),
+        (f"{INFO} the call timed out", []),
+    ],
+)
+def test_a_timeout_warns_even_without_the_volumes_name(line, levels):
+    assert list_levels(log(line, line, GOOD)) == levels
+
+
 def test_errors_of_other_volumes_are_counted():
     assert summarize_csi_logs(log(GOOD, OTHER, LAST), VOLUME_NAMES) == {
         "lines": 3,
         "errors of this volume": 1,
+        "harmless errors": {},
         "errors of others": {"provisioner-0": 1},
     }
 

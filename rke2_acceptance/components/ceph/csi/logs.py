@@ -15,14 +15,15 @@ from rke2_acceptance.cluster.queries.findings import (
     format_findings,
 )
 from rke2_acceptance.cluster.queries.identities import identify_pod
+from rke2_acceptance.cluster.queries.log_lines import LogLevel
 from rke2_acceptance.cluster.queries.results import excerpt
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.incidentals import mask_counters
-from rke2_acceptance.common.messages.text import format_times, sanitize
+from rke2_acceptance.common.messages.text import format_count, format_times, sanitize
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.cluster.queries.kube.pod_logs import LogEntry, PodLog
     from rke2_acceptance.cluster.queries.kube.pods import PodList
@@ -39,10 +40,30 @@ _NORMAL_EVENT: Final = re.compile(
     r"|Event\(v1\.ObjectReference\{[^{}]*\}\): type: 'Normal'"
 )
 # The driver numbers its requests: `ID: 27 Req-ID: pvc-… GRPC call: /csi.v1.Node/…`.
-_CALL_ID: Final = re.compile(r"ID: (?P<number>\d{1,12}) ")
+CALL_ID: Final = re.compile(r"ID: (?P<number>\d{1,12}) ")
 _GRPC_CALL: Final = re.compile(r"GRPC call: (?:\S*/)?(?P<call>\w+)")
 # The success of a read-only call, such as NodeGetVolumeStats, does not resolve another's error.
 _READ_ONLY_CALL: Final = re.compile(r"Probe|(?:Controller|Node)?(?:Get|List|Validate)\w+")
+_HARMLESS_ERRORS: Final = {
+    # The node plugin looks for the image's device before it maps the image.
+    "no device before the mapping": re.compile(r"All attempts fail"),
+    # The pool has had no volume yet, or the volume has just been deleted.
+    "no journal entry": re.compile(r"omap not found"),
+    # The driver's controller repeats the error when it gives up on a deleted volume.
+    "image already deleted": re.compile(
+        r'failed to get image id .{0,300}not found|"Reconciler error" err=".{0,300}image not found'
+    ),
+    # The sidecars race each other to detach and delete the volume, and the loser retries.
+    "deletion before the detach": re.compile(r"still attached to node"),
+    "finalizers changed meanwhile": re.compile(r"no new finalizers"),
+    "volume already deleted": re.compile(r"persistentvolumes \S{1,300} not found"),
+}
+"""The errors that a healthy ceph-csi 3.17 and its sidecars log, by their names in the evidence."""
+# A setting, such as `--timeout` or `?timeout=5s`, does not say that something has timed out.
+_TIMEOUT: Final = re.compile(
+    r"timed out|deadline ?exceeded|ret=-110\b|(?<![\w-])timeout(?![\w=-])", re.IGNORECASE
+)
+_MAX_WARNINGS: Final = 5
 _MAX_NAME_LENGTH: Final = 80
 _RESTARTED_DRIVER = tuple(
     Subject(Kind.RESTARTS, f"kube-system/ceph-csi-rbd-{part}")
@@ -56,11 +77,15 @@ _DESCRIBE_PODS_HINT: Final = Diagnose(
 def check_csi_errors_resolved(
     logs: Sequence[PodLog], volume_names: Iterable[str], deleted_volume: str = ""
 ) -> Findings:
-    """Return a finding for each error about the volume with no later success in the same pod.
+    """Return a finding for each unresolved error about the volume, and warnings about timeouts.
 
-    If the log shows which call failed, the response to a different call does not count as a
-    success. If `deleted_volume` names a PersistentVolume that is known to be gone, the sidecars'
-    errors about that object are warnings, because the chart's log level hides their retries.
+    Only a later success in the same container resolves an error. If the log shows which call
+    failed, the response to a different call does not count. An unresolved error is only a warning
+    if another container of its pod has succeeded since.
+
+    `deleted_volume` names the PersistentVolume if it has passed every step and is gone. The errors
+    of a healthy driver are then ignored. The sidecars' other errors about that object are warnings,
+    because the chart's log level hides their retries.
 
     Raises:
         InconclusiveError: The logs contain errors, and either never mention the volume or show
@@ -77,31 +102,45 @@ def check_csi_errors_resolved(
         raise InconclusiveError(
             Finding(message, hint="raise the driver's logLevel, or read the logs by hand")
         )
-    errors = tuple(
-        _describe_retried_error(entry)
-        if _is_sidecar_error_about(entry, deleted_volume)
-        else _describe_error(log.pod, entry)
-        for log in logs
-        for entry in _find_unresolved_errors(log, volume_pattern)
-    )
-    has_failure = any(error.level is Level.FAIL for error in errors)
-    if has_failure and not any(_is_success(entry, volume_pattern) for entry in entries):
-        raise InconclusiveError(format_findings(errors, "the logs show no success at all"))
-    return errors
+    failures: list[Finding] = []
+    survived: list[LogEntry] = []
+    timeouts: list[LogEntry] = []
+    for log in logs:
+        relevant = [entry for entry in log.entries if not _name_harmless(entry, deleted_volume)]
+        without_success = set(_find_unresolved_errors(relevant, volume_pattern))
+        for container in dict.fromkeys(entry.container for entry in relevant):
+            own = [entry for entry in relevant if entry.container == container]
+            unresolved = _find_unresolved_errors(own, volume_pattern)
+            for entry in unresolved:
+                if entry in without_success and not _is_sidecar_error_about(entry, deleted_volume):
+                    failures.append(_describe_error(log.pod, entry))
+                else:
+                    survived.append(entry)
+            # One quoted timeout is enough for a container.
+            if not any(map(_is_timeout, unresolved)):
+                timeouts += filter(_is_timeout, own)
+    if failures and not any(_is_success(entry, volume_pattern) for entry in entries):
+        raise InconclusiveError(format_findings(failures, "the logs show no success at all"))
+    return (*failures, *_describe_survived_errors(survived), *_describe_timeouts(timeouts))
 
 
-def summarize_csi_logs(logs: Sequence[PodLog], volume_names: Iterable[str]) -> dict[str, Any]:
-    """Count the log lines, the errors about this volume, and the other errors by pod."""
+def summarize_csi_logs(
+    logs: Sequence[PodLog], volume_names: Iterable[str], deleted_volume: str = ""
+) -> dict[str, Any]:
+    """Count the log lines, this volume's errors and the harmless ones among them, and the rest."""
     volume_pattern = _compile_name_pattern(volume_names)
-    errors = [
-        (log.pod, entry.line.text) for log in logs for entry in log.entries if _is_error(entry)
-    ]
+    errors = [(log.pod, entry) for log in logs for entry in log.entries if _is_error(entry)]
+    own_errors = [entry for _, entry in errors if volume_pattern.search(entry.line.text)]
+    harmless = Counter(filter(None, (_name_harmless(item, deleted_volume) for item in own_errors)))
     other_errors = Counter(
-        sanitize(pod, _MAX_NAME_LENGTH) for pod, text in errors if not volume_pattern.search(text)
+        sanitize(pod, _MAX_NAME_LENGTH)
+        for pod, entry in errors
+        if not volume_pattern.search(entry.line.text)
     )
     return {
         "lines": sum(len(log.entries) for log in logs),
-        "errors of this volume": len(errors) - other_errors.total(),
+        "errors of this volume": len(own_errors),
+        "harmless errors": dict(harmless),
         "errors of others": dict(other_errors),
     }
 
@@ -112,24 +151,26 @@ def _compile_name_pattern(names: Iterable[str]) -> re.Pattern[str]:
     return re.compile(rf"(?<![\w-])(?:{alternatives})(?![\w-])")
 
 
-def _find_unresolved_errors(log: PodLog, volume_pattern: re.Pattern[str]) -> Iterable[LogEntry]:
+def _find_unresolved_errors(
+    entries: Iterable[LogEntry], volume_pattern: re.Pattern[str]
+) -> list[LogEntry]:
     """Return the errors about the volume that no success follows, the last one of each text."""
     calls: dict[tuple[str, str], str] = {}
-    unresolved: dict[tuple[str, str], LogEntry] = {}
-    for entry in log.entries:
+    unresolved: dict[tuple[str, str, str], LogEntry] = {}
+    for entry in entries:
         text, call = entry.line.text, ""
-        if number := _CALL_ID.match(text):
+        if number := CALL_ID.match(text):
             if call_start := _GRPC_CALL.search(text):
                 calls[entry.container, number["number"]] = call_start["call"]
             call = calls.get((entry.container, number["number"]), "")
         if _is_error(entry) and volume_pattern.search(text):
             # Each retry of a call logs the same error with another call id.
-            unresolved[call, mask_counters(text)] = entry
+            unresolved[call, entry.container, mask_counters(text)] = entry
         elif _is_success(entry, volume_pattern):
             unresolved = {
                 key: error for key, error in unresolved.items() if not _resolves_error(call, key[0])
             }
-    return unresolved.values()
+    return list(unresolved.values())
 
 
 def _resolves_error(succeeded_call: str, failed_call: str) -> bool:
@@ -151,6 +192,24 @@ def _is_error(entry: LogEntry) -> bool:
     )
 
 
+def _is_timeout(entry: LogEntry) -> bool:
+    """Return whether the entry is an error which says that something has timed out."""
+    return _is_error(entry) and bool(_TIMEOUT.search(entry.line.text))
+
+
+def _name_harmless(entry: LogEntry, deleted_volume: str) -> str:
+    """Return the name of a healthy driver's error, or an empty string for any other entry.
+
+    No error is harmless unless the volume is gone, or if it ended a call or a process.
+    """
+    text = entry.line.text
+    if not deleted_volume or entry.line.level is not LogLevel.ERROR:
+        return ""
+    if _ERROR_TEXT.search(text) or _is_timeout(entry):
+        return ""
+    return next((name for name, pattern in _HARMLESS_ERRORS.items() if pattern.search(text)), "")
+
+
 def _is_success(entry: LogEntry, volume_pattern: re.Pattern[str]) -> bool:
     """Return whether the entry is a gRPC response or a Normal event about the volume."""
     text = entry.line.text
@@ -165,16 +224,39 @@ def _is_success(entry: LogEntry, volume_pattern: re.Pattern[str]) -> bool:
 def _is_sidecar_error_about(entry: LogEntry, volume: str) -> bool:
     """Return whether the error is about this PersistentVolume, and did not come from the driver."""
     text = entry.line.text
-    if entry.container == DRIVER_CONTAINER or _CALL_ID.match(text) or _ERROR_TEXT.search(text):
+    if entry.container == DRIVER_CONTAINER or CALL_ID.match(text) or _ERROR_TEXT.search(text):
+        return False
+    # A sidecar that exits with the error does not retry.
+    if entry.line.level is not LogLevel.ERROR:
         return False
     return bool(volume and _compile_name_pattern([volume]).search(text))
 
 
-def _describe_retried_error(entry: LogEntry) -> Finding:
-    """Build the warning for a sidecar's error that did not keep the volume from being deleted."""
-    container = sanitize(entry.container, _MAX_NAME_LENGTH)
-    message = f"the volume was deleted, although {container} logged {excerpt(entry.line.text)}"
-    return Finding(message, level=Level.WARN)
+def _describe_survived_errors(entries: Iterable[LogEntry]) -> Iterator[Finding]:
+    """Yield a warning for each distinct unresolved error that did not stop the volume."""
+    distinct = {(entry.container, mask_counters(entry.line.text)): entry for entry in entries}
+    for entry in list(distinct.values())[:_MAX_WARNINGS]:
+        container = sanitize(entry.container, _MAX_NAME_LENGTH)
+        message = (
+            f"{container} logged an error about the volume, and no success of its own after it: "
+            f"{excerpt(entry.line.text)}"
+        )
+        yield Finding(message, level=Level.WARN)
+    if len(distinct) > _MAX_WARNINGS:
+        omitted = format_count(len(distinct) - _MAX_WARNINGS, "more error")
+        yield Finding(f"the driver's logs have {omitted} of that kind", level=Level.WARN)
+
+
+def _describe_timeouts(entries: Sequence[LogEntry]) -> Iterator[Finding]:
+    """Yield a warning for each container that has logged timeouts, which quotes the latest one."""
+    for name in sorted({entry.container for entry in entries}):
+        own = [entry for entry in entries if entry.container == name]
+        latest = max(own, key=lambda entry: entry.at)
+        message = (
+            f"{sanitize(name, _MAX_NAME_LENGTH)} logged {format_count(len(own), 'timeout')} during "
+            f"or shortly before the test, last at {latest.at:%H:%M:%S}: {excerpt(latest.line.text)}"
+        )
+        yield Finding(message, level=Level.WARN)
 
 
 def _describe_error(pod: str, entry: LogEntry) -> Finding:

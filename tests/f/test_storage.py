@@ -17,6 +17,11 @@ from rke2_acceptance.api import (
 )
 from rke2_acceptance.cluster.queries.gate_warnings import require_only_warnings
 from rke2_acceptance.cluster.queries.results import require_known, value_or_unknown
+from rke2_acceptance.components.ceph.csi.class_secrets import (
+    apply_default_secret,
+    check_secrets_exist,
+    list_secret_uses,
+)
 from rke2_acceptance.components.ceph.csi.settings import (
     check_ceph_fits_settings,
     check_csi_config_complete,
@@ -67,7 +72,7 @@ if TYPE_CHECKING:
     from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Wait
-    from rke2_acceptance.components.ceph.csi.settings import CephSettings
+    from rke2_acceptance.components.ceph.csi.settings import CephSettings, StorageClasses
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
     from rke2_acceptance.components.secrets.encryption import Encryption
@@ -137,12 +142,13 @@ def test_the_driver_may_be_installed_with_what_there_is(
     cluster = ceph_settings.cluster
     record("files", summarize_cluster_ids(config))
     record("read on", newest.host)
+    checkouts = (*newest.findings, *ceph_settings.keys_in_other_files(newest))
     findings = check_all(
         lambda: check_csi_config_complete(config, newest.host),
         lambda: check_dedicated_ceph_user(require_known(user)),
-        lambda: newest.findings,
+        lambda: checkouts,
     )
-    require_only_warnings(record, findings or newest.findings)
+    require_only_warnings(record, findings or checkouts)
     histories = [recorded_facts("F1.3300"), recorded_facts("F1.6789")]
     tested_monitors = [history[-1].get("monitors") if history else None for history in histories]
     monitor_findings = check_csi_monitors_match(config, cluster, tested_monitors)
@@ -152,12 +158,15 @@ def test_the_driver_may_be_installed_with_what_there_is(
     )
     require_no_findings(checkout_findings)
     ceph_findings = check_ceph_fits_settings(ceph_settings.ceph_cluster(), config, cluster)
+    secret_findings = ceph_settings.missing_secrets(config)
     warnings = (
         *list_config_warnings(config),
         *list_key_warnings(require_known(user)),
         *checkout_findings,
     )
-    require_only_warnings(record, (*ceph_findings, *newest.findings, *monitor_findings, *warnings))
+    require_only_warnings(
+        record, (*ceph_findings, *secret_findings, *checkouts, *monitor_findings, *warnings)
+    )
     require_attested_fsid_and_pool(statement(), config, cluster)
 
 
@@ -208,7 +217,7 @@ def test_the_csi_driver_runs(kube: ApiClient, cluster: Cluster, record: Record) 
 )
 @soft_checks()
 def test_the_storage_class_is_as_designed(
-    kube: ApiClient, cluster: Cluster, record: Record
+    kube: ApiClient, storage_classes: StorageClasses, cluster: Cluster, record: Record
 ) -> None:
     """Runbook F2: provisioner rbd.csi.ceph.com, allowVolumeExpansion true.
 
@@ -228,7 +237,7 @@ def test_the_storage_class_is_as_designed(
 
     with explain_failure(hint=Fix("run the playbook ceph-csi.yml")):
         storage_class = client.StorageV1Api(kube).read_storage_class(ceph.storage_class)
-    parameters = _apply_default_secret(storage_class.parameters or {})
+    parameters = apply_default_secret(storage_class.parameters or {})
     fsid = parameters.get("clusterID", "")
     settings = {
         "provisioner": storage_class.provisioner,
@@ -256,6 +265,10 @@ def test_the_storage_class_is_as_designed(
     with softly(where, fix):
         assert fsid, "there is no clusterID, expected Ceph's fsid"
         assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"
+    uses = list_secret_uses(storage_class.parameters or {})
+    with softly():
+        states = storage_classes.secret_states(uses)
+        require_only_warnings(record, tuple(check_secrets_exist(uses, states)))
     record("observed", _describe_storage_class(ceph.storage_class, settings))
 
 
@@ -273,16 +286,3 @@ def _describe_storage_class(name: str, settings: Mapping[str, object]) -> str:
         f"of the Ceph cluster {settings['clusterID']}. It {expansion} expansion, and its reclaim "
         f"policy is {settings['reclaimPolicy']}."
     )
-
-
-def _apply_default_secret(parameters: Mapping[str, str]) -> dict[str, str]:
-    """Return the parameters with the class's default Secret for each operation that names none."""
-    result = dict(parameters)
-    for operation in ("provisioner", "node-stage", "controller-expand"):
-        prefix = f"csi.storage.k8s.io/{operation}-secret"
-        if f"{prefix}-name" in parameters or f"{prefix}-namespace" in parameters:
-            continue
-        for part in ("name", "namespace"):
-            if default := parameters.get(f"csi.storage.k8s.io/secret-{part}"):
-                result[f"{prefix}-{part}"] = default
-    return result

@@ -37,6 +37,8 @@ from rke2_acceptance.components.preconditions.checkouts import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.cluster.inventory.cluster import Cluster
+
 T = TypeVar("T")
 
 _PATH_NOT_IN_COMMIT: Final = re.compile(r"does not exist in|exists on disk, but not in")
@@ -71,6 +73,14 @@ class NewestCheckout(Generic[T]):
     findings: Findings = ()
 
 
+def list_checkout_locations(cluster: Cluster) -> list[CheckoutLocation]:
+    """Return the bastion's checkout, and the workstation's if the inventory names one."""
+    locations = [get_bastion_checkout_location(cluster)]
+    if path := cluster.controller.get("infrastructure"):
+        locations.append(replace(locations[0], host=WORKSTATION, path=str(path)))
+    return locations
+
+
 def query_newest_checkout(
     observer: Observer, read: Callable[[CheckoutLocation], Query[T | None]], default_host: str
 ) -> Query[NewestCheckout[T]]:
@@ -84,9 +94,7 @@ def query_newest_checkout(
     Raises:
         InconclusiveError: There is no checkout, or Git cannot read the default one.
     """
-    locations = [get_bastion_checkout_location(observer.cluster)]
-    if path := observer.cluster.controller.get("infrastructure"):
-        locations.append(replace(locations[0], host=WORKSTATION, path=str(path)))
+    locations = list_checkout_locations(observer.cluster)
     locations.sort(key=lambda location: location.host != default_host)
     results = yield [or_unknown(_read_checkout(observer, location, read)) for location in locations]
     existing = [result for result in results if not isinstance(result, NoCheckout)]

@@ -40,6 +40,7 @@ from rke2_acceptance.lab.api.protocol import (
 from rke2_acceptance.lab.api.rules import build_forbidden_response
 from rke2_acceptance.lab.api.selectors import list_matching_objects
 from rke2_acceptance.lab.cluster import disruption, logs
+from rke2_acceptance.lab.components.ceph.storage import CSI_SECRET, create_pending_secret
 from rke2_acceptance.lab.components.health import tools
 from rke2_acceptance.lab.components.secrets.encryption import can_read_secrets
 from rke2_acceptance.lab.model.host import Host
@@ -418,6 +419,13 @@ def _handle_object_request(
     is_main_resource = target.subresource in ("", "status")
     if is_main_resource and method not in ("GET", "PATCH", "DELETE"):
         return None
+    is_ceph_secret = (target.resource.kind, target.namespace, target.name) == (
+        "Secret",
+        *CSI_SECRET,
+    )
+    # A run with a scenario does not have the Secret that the operator created in an earlier run.
+    if method == "GET" and is_ceph_secret and not store.peek("Secret", *CSI_SECRET):
+        create_pending_secret(world, store, *CSI_SECRET)
     item = require_existing_object(store, target.resource.kind, target.namespace, target.name)
     if is_main_resource:
         change = {"PATCH": writes.patch_object, "DELETE": writes.delete_object}.get(method)

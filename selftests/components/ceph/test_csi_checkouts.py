@@ -1,16 +1,24 @@
 """Tests of which checkout F2.pre reads, with real Git."""
 
+import base64
+
 import pytest
 
-from rke2_acceptance.cluster.queries.requests import WORKSTATION
+from rke2_acceptance.cluster.queries.requests import WORKSTATION, HostCommand
+from rke2_acceptance.components.ceph.csi.committed_keys import (
+    build_directory_request,
+    check_other_files_have_no_key,
+)
 from rke2_acceptance.components.ceph.csi.settings import (
     CSI_CONFIG_PATHS,
     CephSettings,
     check_csi_config_complete,
 )
 from selftests.components.ceph.test_csi_config_files import CLASS, VALUES
+from selftests.components.ceph.test_csi_settings import AES256K_KEY, KEY
 from selftests.components.ceph.two_checkouts import BASTION, TwoCheckouts, merge
 from selftests.components.preconditions.git_helpers import LocalClient
+from selftests.components.world import Reply, build_result
 
 FILES = dict(zip(CSI_CONFIG_PATHS, (VALUES, CLASS), strict=True))
 
@@ -46,3 +54,46 @@ def test_uncommitted_settings_in_the_other_checkout_fail(tmp_path, path, is_refu
 
     hosts = [finding.where for finding in result.findings if finding.level == "FAIL"]
     assert hosts == ([WORKSTATION] if is_refused else [])
+
+
+def search_other_files(site):
+    """Return the findings about both checkouts, if the Secret has `KEY` with a final newline."""
+    client = LocalClient()
+    settings = CephSettings(site.cluster, client)
+    findings = []
+    for location in settings.newest_config().locations:
+        request = build_directory_request(settings, location)
+        assert request.secret
+        result = client.refresh([request])[request]
+        findings += check_other_files_have_no_key(result, location.host, f"{KEY}\n")
+    return findings
+
+
+def test_the_live_key_fails_anywhere_in_the_directory_and_another_key_warns(tmp_path):
+    site = TwoCheckouts(tmp_path)
+    keyring = base64.b64encode(f"[client.csi]\n key = {KEY}\n".encode()).decode()
+    files = {
+        "ceph-csi/secret.example.yaml": f"stringData:\n\n  userKey: {KEY}\n",
+        "ceph-csi/old/keyring.yaml": f"data: {keyring}",
+        "ceph-csi/README.md": f"A key looks like this:\n{AES256K_KEY}\n",
+        "ceph-csi/empty.example.yaml": "userKey: <the user's key>\n",
+        "ceph-csi-other/secret.yaml": KEY,
+    }
+    merge(site.bastion, FILES | {f"kubernetes/{path}": text for path, text in files.items()})
+
+    encoded, plain, other = findings = search_other_files(site)
+
+    assert [finding.level for finding in findings] == ["FAIL", "FAIL", "WARN"]
+    assert {finding.where for finding in findings} == {BASTION}
+    assert "old/keyring.yaml:1 contains a Ceph key" in encoded
+    assert "secret.example.yaml:3 contains a Ceph key" in plain
+    assert "line 2 of `kubernetes/ceph-csi/README.md`;" in other
+    assert KEY not in repr(findings)
+    assert AES256K_KEY not in repr(findings)
+
+
+def test_a_directory_that_cannot_be_read_is_reported_as_not_searched():
+    request = HostCommand(BASTION, "git grep", 1.0)
+    for reply in (Reply("", rc=128), Reply("", silent="no response")):
+        (finding,) = check_other_files_have_no_key(build_result(request, reply), BASTION, KEY)
+        assert (finding.level, "not searched" in finding) == ("WARN", True)

@@ -259,6 +259,13 @@ def test_an_excessive_file_is_refused_but_still_searched_for_keys(name):
         ("v2:192.168.96.10:6789", "FAIL"),
         ("1.mon.ceph.internal:6789", "WARN"),
         ("CEPH-MON1", "WARN"),
+        ("MON1:6789", "FAIL"),
+        ("v2:MON-IP-2:3300", "FAIL"),
+        ("MONValue1", "FAIL"),
+        ("192.168.96.10,MONITOR2", "FAIL"),
+        ("mon1:6789", "WARN"),
+        ("MON1.ceph.internal", "WARN"),
+        ("MONACO", "WARN"),
     ],
 )
 def test_a_mistyped_monitor_is_not_taken_for_a_dns_name(monitor, verdict):

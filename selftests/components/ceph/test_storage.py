@@ -93,8 +93,25 @@ SECRET = {"kind": "Secret", "data": {"userID": "a3ViZXJuZXRlcw==", "userKey": "a
 MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 
 
-def run_class_gate(text):
+def build_secrets_world(existing=("csi-rbd-secret", "another-secret")):
+    """Return a cluster that has these Secrets in kube-system, and no others."""
     world = build_joined_world()
+    read_document = world.document
+
+    def read_secret(path, now):
+        directory, _, name = path.partition("/secrets/")
+        if not name:
+            return read_document(path, now)
+        if directory.endswith("/kube-system") and name in existing:
+            return 200, SECRET
+        return 404, {"kind": "Status", "reason": "NotFound", "details": {"name": name}}
+
+    world.document = read_secret
+    return world
+
+
+def run_class_gate(text, world=None):
+    world = world or build_secrets_world()
     world.bodies[StorageClass.path_of("ceph-rbd")] = Reply(text)
     outcome = run_gate(world, "F2.class")
     json.dumps(outcome.facts)

@@ -6,6 +6,7 @@ Someone may have committed a key, so an error gives the number of a line and nev
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -13,6 +14,11 @@ from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import join_abbreviated
+from rke2_acceptance.components.ceph.csi.class_secrets import (
+    SecretUse,
+    list_chart_secret_uses,
+    list_secret_uses,
+)
 from rke2_acceptance.components.ceph.csi.keys import CEPH_KEY
 from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.yaml_file import (
@@ -26,6 +32,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.components.nodes.yaml_file import YamlValue
+
+CSI_DIRECTORY: Final = "kubernetes/ceph-csi"
+CSI_CONFIG_PATHS: Final = (f"{CSI_DIRECTORY}/values.yaml", f"{CSI_DIRECTORY}/storageclass.yaml")
 
 _PLACEHOLDER = re.compile(
     r"<[^<>]*>|\$\{[^{}]*\}|\{\{[^{}]*\}\}|\bx{4,}\b"
@@ -54,6 +63,10 @@ _MONITOR = re.compile(
 _RESEMBLES_ADDRESS = re.compile(r":|(?:^|\.)\d[\w-]*\.?$|^(?:(?:\d+|[xX]+)\.){2}\w+\.\w+$")
 # A variable's name, such as `MON_IP`, or the driver's own pod.
 _NOT_A_MONITOR = re.compile(r"[A-Z\d]*_[A-Z\d_]*|localhost|::1")
+# Examples write `MON1` or `MON-IP-2`. A name in lower case, such as `mon1`, may be a real host's.
+_MONITOR_PLACEHOLDER = re.compile(
+    r"(?:MON(?:ITOR)?|IP|HOST)(?:-?(?:IP|ADDR(?:ESS)?|HOST|VALUE|Value|\d{1,2})|-[A-Z]){0,3}"
+)
 _SWAPPED_PROTOCOL = re.compile(r"\[?(?:v2:.*:6789|v1:.*:3300)\b")
 _SECRET_PARAMETER = re.compile(r"csi\.storage\.k8s\.io/[a-z-]*secret-name(?:space)?")
 # The provisioner expands only the templates for the volume and its claim.
@@ -100,6 +113,7 @@ class CsiConfigFile(NamedTuple):
     key_setting_lines: tuple[int, ...] = ()  # the lines in use that would need the key
     pools: tuple[str, ...] = ()
     data_pools: tuple[str, ...] = ()
+    secrets: tuple[tuple[str, tuple[SecretUse, ...]], ...] = ()  # by the name of each class
     errors: tuple[str | Unknown, ...] = ()
     warnings: tuple[str, ...] = ()
 
@@ -119,11 +133,7 @@ class CsiConfigFile(NamedTuple):
 @without_traceback
 def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
     """Return the settings in values.yaml or in a manifest. A file with a key has no settings."""
-    offsets = [match.start() for match in CEPH_KEY.finditer(text)]
-    offsets += [
-        match.start("value") for match in _KEY_SETTING.finditer(text) if _may_be_key(match["value"])
-    ]
-    key_lines = tuple(sorted({text.count("\n", 0, offset) + 1 for offset in offsets}))
+    key_lines = find_key_lines(text)
     is_values = path.endswith("values.yaml")
     try:
         documents = parse_yaml_documents(PrivateFile(path, text.encode(errors="surrogatepass")))
@@ -137,6 +147,16 @@ def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
         return CsiConfigFile(path, exposed_key_lines=key_lines)
     reader = _SettingsReader(path)
     return reader.read_values(documents) if is_values else reader.read_manifests(documents)
+
+
+def find_key_lines(text: str) -> tuple[int, ...]:
+    """Return the numbers of the lines that have a key, or a generated value in a key's setting."""
+    offsets = [match.start() for match in CEPH_KEY.finditer(text)]
+    offsets += [
+        match.start("value") for match in _KEY_SETTING.finditer(text) if _may_be_key(match["value"])
+    ]
+    newlines = [match.start() for match in re.finditer("\n", text)]
+    return tuple(sorted({bisect_left(newlines, offset) + 1 for offset in offsets}))
 
 
 def _may_be_key(value: str) -> bool:
@@ -176,6 +196,11 @@ def _walk_scalars(
 def _get_fields(value: YamlValue | None) -> dict[str, YamlValue]:
     """Return the fields of a mapping, or none for any other value."""
     return value.resolve() if isinstance(value, YamlMapping) else {}
+
+
+def _get_strings(value: YamlValue | None) -> dict[str, str]:
+    """Return the fields of a mapping whose values are strings."""
+    return {str(name): str(item) for name, item in _get_fields(value).items() if _is_string(item)}
 
 
 def _is_string(value: YamlValue | None) -> bool:
@@ -225,6 +250,7 @@ class _SettingsReader:
         self._monitors: list[Monitor] = []
         self._pools: list[str] = []
         self._data_pools: list[str] = []
+        self._secrets: list[tuple[str, tuple[SecretUse, ...]]] = []
 
     def read_values(self, documents: Sequence[YamlMapping]) -> CsiConfigFile:
         """Return the settings in the chart's values."""
@@ -242,6 +268,8 @@ class _SettingsReader:
         used = {name: value for name, value in values.items() if _is_section_used(name, value)}
         if "storageClass" in used:
             self._read_parameters(used["storageClass"], "`storageClass`")
+            section = _get_strings(used["storageClass"])
+            self._secrets.append((section.get("name", ""), tuple(list_chart_secret_uses(section))))
         secret = _get_fields(used.get("secret"))
         if isinstance(create := secret.get("create"), YamlScalar) and not secret.get("userKey"):
             self._key_setting_lines.add(create.line)
@@ -281,6 +309,10 @@ class _SettingsReader:
                 continue
             words = re.findall(r"[^\s,;]+", text)
             parsed = [_parse_monitor(cluster_id, word) for word in words]
+            hosts = [monitor.host for monitor in parsed if monitor]
+            if isinstance(value, YamlScalar):
+                placeholders = filter(_MONITOR_PLACEHOLDER.fullmatch, hosts)
+                self._placeholders |= {(value.line, host) for host in placeholders}
             self._monitors += filter(None, parsed)
             if not (parsed and all(parsed)):
                 self._add_error(value, "has a monitor that is not a valid HOST or HOST:PORT")
@@ -298,6 +330,8 @@ class _SettingsReader:
             provisioner = fields.get("provisioner")
             if isinstance(provisioner, str) and provisioner.endswith("rbd.csi.ceph.com"):
                 self._read_parameters(fields.get("parameters"), "`parameters`")
+                uses = list_secret_uses(_get_strings(fields.get("parameters")))
+                self._secrets.append((str(name), tuple(uses)))
 
     def _check_class_schema(self, fields: Mapping[str, YamlValue]) -> None:
         """Add an error for each common mistake for which the API server refuses a StorageClass."""
@@ -379,6 +413,7 @@ class _SettingsReader:
             key_setting_lines=tuple(sorted(self._key_setting_lines)),
             pools=tuple(filter(None, self._pools)),
             data_pools=tuple(filter(None, self._data_pools)),
+            secrets=tuple(self._secrets),
             errors=tuple(dict.fromkeys(self._errors)),
             warnings=tuple(self._warnings),
         )

@@ -160,6 +160,11 @@ def _generate_output_lines(
             files = _list_commits(world, repository, revision)[-1].files
             paths = sorted(path for path in files if path.startswith(tuple(directories)))
             yield from (f"{revision}:{path}" for path in paths if text.encode() in files[path])
+        case ["grep", "--no-color", "-I", "-z", "-e", "", revision, "--", directory]:
+            files = _list_commits(world, repository, revision)[-1].files
+            for path in sorted(path for path in files if path.startswith(f"{directory}/")):
+                lines = files[path].decode().splitlines()
+                yield from (f"{revision}:{path}\0{line}" for line in lines)
         case ["log", "-1", log_format, option, revision, *_] if option.startswith("-G"):
             commits = _list_commits(world, repository, revision)
             # The lab never reverts a line, so the first commit that has it is its last change.

@@ -56,10 +56,11 @@ GATES: tuple[Gate, ...] = (
         depends_on=("F2.enc-i",),
         attestable=True,
         extra_demands=(
-            "The files must be valid, F1 must have tested their monitors, Ceph must be able to "
-            "decode the key and, with `names.rbd_host`, the pool must be usable and every worker "
-            "must reach every OSD host, because volumes would fail or hang otherwise; the "
-            "attestation must quote the clusterID and the pool, so that it covers no others."
+            "The files must be valid, F1 must have tested their monitors, the class's Secrets must "
+            "exist, Ceph must be able to decode the key and, with `names.rbd_host`, the pool must "
+            "be usable and every worker must reach every OSD host, because volumes would fail or "
+            "hang otherwise; the attestation must quote the clusterID and the pool, so that it "
+            "covers no others."
         ),
         deviation=(
             "the settings are read on the workstation or on the bastion, whichever main is ahead; "
@@ -115,10 +116,11 @@ GATES: tuple[Gate, ...] = (
         title="the StorageClass provisions RBD images in the pool, and allows volume expansion",
         section=f"{_F2_SECTION}, install",
         stop=_STOP_PVC_PENDING,
-        reads="from the Kubernetes API: the StorageClass that the inventory names",
+        reads="from the Kubernetes API: the StorageClass that the inventory names, and its Secrets",
         extra_demands=(
             "The class must use the inventory's pool and the reclaim policy Delete, because F2.d "
-            "expects the image to leave that pool, and must name the Secret that expansion needs."
+            "expects the image to leave that pool, and must name the Secret that expansion needs. "
+            "The Secrets that it names must exist, because volumes would fail otherwise."
         ),
         depends_on=_ENCRYPTION_GATES,
         acceptable=True,

@@ -47,8 +47,10 @@ EXPECTED_WARNINGS = {
 EXPECTED_CAUSES = {
     "bound-and-not-mountable": "the node gets no answer from Ceph's monitors or OSDs",
     "claim-stays-pending": "the driver's call hangs",
+    "examples-half-filled-in": "secret.example.yaml:1 contains a Ceph key",
     "healthy": "login and capabilities are untested until F2.bound",
     "image-stays": "because of the user's caps for the pool",
+    "manager-silent": "the driver waits for Ceph's manager",
     "osd-host-blocked": "1 of 3 OSD hosts cannot be reached",
 }
 

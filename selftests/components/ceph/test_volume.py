@@ -142,6 +142,59 @@ def test_the_advised_log_is_that_of_the_step_that_failed(reason, container):
     assert f"-c {container} " in text
 
 
+MULTI_ATTACH = ("FailedAttachVolume", 'Multi-Attach error for volume "pvc-1"')
+ATTACHED = ("SuccessfulAttachVolume", 'AttachVolume.Attach succeeded for volume "pvc-1"')
+HUNG_MOUNT = ("FailedMount", "rpc error: code = DeadlineExceeded")
+
+
+class SlowKubeletApi(CephApi):
+    """A fake API on which the kubelet reports a hung mount just after the pod's limit."""
+
+    def _got(self, target):
+        if self.now > self.cluster.limits.pod_ready + 10 and HUNG_MOUNT not in self.events:
+            self.events.append(HUNG_MOUNT)
+        return super()._got(target)
+
+
+def creating(pod):
+    return unready(pod) | {"spec": pod["spec"] | {"nodeName": "rke-platform01"}}
+
+
+@pytest.mark.parametrize(
+    ("becomes", "events", "verdict", "message", "waits_longer"),
+    [
+        (creating, [], "FAIL", "DeadlineExceeded", True),
+        (creating, [MULTI_ATTACH, ATTACHED], "FAIL", "DeadlineExceeded", True),
+        (creating, [MULTI_ATTACH], "FAIL", "Multi-Attach", False),
+        (creating, [MULTI_ATTACH, ("Pulling", "Pulling image")], "UNKNOWN", "is mounted", False),
+        (
+            lambda pod: creating(pod) | {"spec": pod["spec"] | {"nodeName": ""}},
+            [],
+            "UNKNOWN",
+            "not Ready",
+            False,
+        ),
+    ],
+)
+def test_the_kubelets_report_is_awaited_while_the_volume_is_not_mounted(
+    becomes, events, verdict, message, waits_longer
+):
+    api = SlowKubeletApi(becomes=becomes, events=[*events])
+    _, observed, text = run_lifecycle(api)
+    assert (observed, message in text) == (verdict, True), text
+    assert ("Multi-Attach" in text) is (message == "Multi-Attach")
+    assert (HUNG_MOUNT in api.events) is waits_longer
+
+
+@pytest.mark.parametrize("keeps_volume", [True, False])
+def test_an_image_in_the_trash_is_reported_with_its_leftover_volume(keeps_volume):
+    lifecycle = VolumeLifecycle(CephApi(trashes=True, keeps_volume=keeps_volume).trial("F2.volume"))
+    lifecycle.provision()
+    (finding,) = lifecycle.delete_claim()
+    assert ("is left over too (`Released`)" in finding) is keeps_volume
+    assert bool(finding.subjects) is keeps_volume
+
+
 def test_an_image_that_was_never_listed_proves_nothing():
     api = CephApi()
     _, verdict, text = run_lifecycle(api, {"d": api.images.clear})

@@ -89,3 +89,23 @@ def test_the_name_of_a_known_secret_is_kept(redactor, text):
 )
 def test_a_value_beside_such_a_name_is_redacted(redactor, text):
     assert "zq9xhunter2" not in redactor.redact_text(text)
+
+
+@pytest.mark.parametrize("ending", ["not found", "is forbidden: no access"])
+def test_the_attachers_error_about_its_secret_is_kept(ending):
+    text = f'failed to load secret "default/csi-rbd-secret": secrets "csi-rbd-secret" {ending}'
+    for form in (text, json.dumps({"message": text})):
+        assert redact(form) == form
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'failed to load secret "default/csi-rbd-secret": Invented4711 "csi" not found',
+        'failed to load secret "default/csi-rbd-secret": secretsInvented4711 "csi" not found',
+        'failed to load secret "a/csi-secret": secrets "csi" not found, password: Invented4711',
+        'password: secrets "csi" not found Invented4711',
+    ],
+)
+def test_a_secret_in_text_like_the_attachers_error_is_redacted(text):
+    assert "Invented4711" not in redact(text)

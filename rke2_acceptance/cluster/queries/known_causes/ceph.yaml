@@ -69,6 +69,15 @@ ceph-unreachable:
   effects: [harmless]
   source: ceph/ceph-csi:internal/rbd/rbd_attach.go
 
+# The line is no error. `ceph_steps.py` tries it only on the last line of a call that hangs.
+ceph-manager-silent:
+  match: ['rbd: adding task to (remove|flatten) image']
+  logs: []
+  meaning: the driver waits for Ceph's manager (mgr), which does not answer or cannot be reached
+  repair: Have Ceph's administrator check with `ceph mgr stat` that a manager is active. Check that the nodes and the provisioner's pods reach the host of every manager on ports 6800 to 7300, including the return route. The driver goes on by itself once the manager answers.
+  effects: [harmless]
+  source: ceph/ceph-csi:internal/rbd/rbd_util.go
+
 # The node cannot map the image.
 ceph-kernel-module:
   match: ['failed to load rbd kernel module|module rbd not found|could not insert .rbd\b']
@@ -116,10 +125,10 @@ ceph-map-failed:
 # Every CSI driver has these errors. They belong to no log, and `ceph_steps.py` tries them only for
 # a volume of the RBD driver.
 ceph-secret-unreadable:
-  match: ['error getting secret|failed to (get|find the) secret']
+  match: ['error getting secret|failed to (get|load|find the) secret']
   logs: []
   meaning: the Secret that the StorageClass names for the Ceph driver does not exist or may not be read
-  repair: Create the Secret under the quoted name and namespace, or correct the class. If the error says forbidden, restore the chart's RBAC rules.
+  repair: Create the Secret under the quoted name and namespace, or correct the class. An existing volume keeps the references with which it was created. If the error says forbidden, restore the chart's RBAC rules.
   effects: [changes-etcd]
   source: kubernetes-csi/external-provisioner:pkg/controller/controller.go
 ceph-invalid-parameter:

@@ -21,6 +21,8 @@ from rke2_acceptance.cluster.queries.results import REASONS_WITH_OUTPUT
 if TYPE_CHECKING:
     from datetime import datetime
 
+    from rke2_acceptance.cluster.queries.requests import KubeGet
+
 _SANDBOX_PREAMBLE: Final = re.compile(r'\A.*? network for sandbox \\?"\w+\\?": ')
 _PROBE_RESULT: Final = re.compile(
     r"\w+ probe \w+(: (HTTP probe failed with statuscode: \d+"
@@ -41,13 +43,23 @@ class Events(Observer):
     @query
     def warnings(self, namespace: str, name: str, kind: str = "Pod") -> Query[tuple[str, ...]]:
         """Return the messages of the warning events about the named object."""
-        path = f"/api/v1/namespaces/{namespace}/events"
-        result = yield objects.build_list_request(
+        result = yield self._build_request(namespace, name, kind)
+        return objects.parse_response(result, parse_warning_events)
+
+    @query
+    def of_pod(self, namespace: str, name: str) -> Query[tuple[Event, ...]]:
+        """Return all events about the named pod, in the API's order."""
+        result = yield self._build_request(namespace, name, "Pod")
+        page = objects.parse_response(result, lambda text: decode_page(text, Event, strict=True))
+        return tuple(page.items)
+
+    def _build_request(self, namespace: str, name: str, kind: str) -> KubeGet:
+        """Build the request for the events about one object."""
+        return objects.build_list_request(
             self.cluster,
-            path,
+            f"/api/v1/namespaces/{namespace}/events",
             field_selector=f"involvedObject.kind={kind},involvedObject.name={name}",
         )
-        return objects.parse_response(result, parse_warning_events)
 
     @query
     def latest_warnings(self, namespace: str) -> Query[dict[str, Event]]:

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
     Findings,
+    Fix,
     Level,
     combine_findings,
 )
@@ -32,12 +33,18 @@ from rke2_acceptance.cluster.queries.subjects import Kind, Subject
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.common.messages.text import format_times
 from rke2_acceptance.components.ceph.csi.logs import require_no_lost_logs, require_no_restarts
+from rke2_acceptance.components.ceph.csi.mount_events import (
+    ATTACH_FAILURE,
+    list_events_after_mount,
+    list_mount_failures,
+)
 from rke2_acceptance.components.ceph.csi.volumes import (
     CLAIM_STEP,
     PoolContents,
     Rbd,
     Volume,
     Volumes,
+    add_leftover_volumes,
     are_all_retained,
     build_attestation_request,
     build_claim_path,
@@ -57,6 +64,7 @@ from rke2_acceptance.drills.sandbox.manifests import build_delete_request, parse
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.cluster.queries.kube.events import Event
     from rke2_acceptance.cluster.queries.kube.pod_logs import PodLog
     from rke2_acceptance.cluster.queries.kube.storage import Claim
     from rke2_acceptance.common.findings.attestations import AttestationRequest
@@ -72,10 +80,6 @@ _MOUNT_PATH: Final = "/mnt/data"
 _MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
 # The driver opens an encrypted image with LUKS, and the pod then mounts that mapping.
 _RBD_DEVICE: Final = re.compile(r"/dev/(?:(?:rbd|nbd)\d+|mapper/luks-rbd-\S+)")
-_ATTACH_FAILURE_EVENT: Final = "FailedAttachVolume:"
-_MOUNT_FAILURE_EVENTS: Final = ("FailedMount:", _ATTACH_FAILURE_EVENT, "FailedMapVolume:")
-# These failures can only occur after the kubelet has mounted all volumes of a pod.
-_POST_MOUNT_EVENTS: Final = ("Failed:", "BackOff:", "InspectFailed:", "FailedCreatePodSandBox:")
 
 _RUN_TOGETHER_HINT: Final = "select F2.bound to F2.e together"
 LOG_LOOKBACK: Final = timedelta(minutes=10)
@@ -141,28 +145,31 @@ def find_mounted_device(text: str, mount_path: str) -> str:
     return devices[-1] if devices else ""
 
 
-def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Findings:
-    """Return a finding if the pod's warning events show that its volume failed to mount.
-
-    A mount failure is ignored if another event shows that the mount succeeded later.
-    """
-    failures = [
-        f"first warning: {excerpt(warning)}"
-        for warning in warnings
-        if warning.startswith(_MOUNT_FAILURE_EVENTS)
-    ]
-    if not failures or any(warning.startswith(_POST_MOUNT_EVENTS) for warning in warnings):
+def _check_no_mount_failure(pod: ExecTarget, events: Sequence[Event]) -> Findings:
+    """Return a finding if the pod's events show that its volume cannot be attached or mounted."""
+    failures = list_mount_failures(events)
+    if not failures:
         return ()
     # The node plugin is not called before the volume is attached.
-    is_detached = all(_ATTACH_FAILURE_EVENT in failure for failure in failures)
+    is_detached = all(failure.reason == ATTACH_FAILURE for failure in failures)
     return (
         Finding(
             "the pod is not running because its volume is not mounted",
             cause=format_object_cause("Pod", f"{pod.namespace}/{pod.pod}"),
-            details=failures[:1],
+            details=[f"first warning: {excerpt(failures[0].summary)}"],
             hint=_ATTACHER_HINT if is_detached else _NODE_PLUGIN_HINT,
             subjects=[Subject(Kind.POD, f"{pod.namespace}/{pod.pod}", is_temporary=True)],
         ),
+    )
+
+
+def _describe_slow_start(event: Event, limit: float) -> Finding:
+    """Build the finding for a pod that has its volume, and is still starting without an error."""
+    return Finding(
+        f"the volume is mounted, but the pod is not Ready after {limit:g} s",
+        details=[f"last event: {excerpt(event.summary)}"],
+        identity=[f"the pod with the volume is not Ready after {event.reason}"],
+        hint=Fix("if the node pulls images slowly, raise `limits.pod_ready` in the inventory"),
     )
 
 
@@ -330,12 +337,13 @@ class VolumeLifecycle:
         """Delete what remains, and return F2.d's findings together with any failure to do so."""
         try:
             # If the image was not deleted in time, do not wait for it a second time.
-            self._clean_up(wait=not findings)
+            remaining = self._clean_up(wait=not findings)
         except InconclusiveError as error:
             return combine_findings(findings, [*inconclusive, str(error)])
         self._deleted = True
         if not findings:
             self.deleted_volume = self._require_volume().volume.name
+        findings = tuple(add_leftover_volumes(finding, remaining) for finding in findings)
         return combine_findings(findings, inconclusive)
 
     def list_earlier_restarts(self) -> Findings:
@@ -374,13 +382,17 @@ class VolumeLifecycle:
         if self.needs_cleanup:
             self._clean_up(wait=True)
 
-    def _clean_up(self, *, wait: bool) -> None:
-        """Delete all test objects, and verify that the driver has deleted the volume."""
+    def _clean_up(self, *, wait: bool) -> Sequence[Volume]:
+        """Delete all test objects, and return the volumes that the driver has not deleted yet.
+
+        Raises:
+            InconclusiveError: A volume remains although `wait` is set.
+        """
         sandbox, limits = self._sandbox, self._sandbox.cluster.limits
         sandbox.clean_up()
         self.needs_cleanup = False
         if not self._claimed:
-            return
+            return ()
         volumes, namespace = Volumes(sandbox.cluster, sandbox.client), sandbox.namespace
         remaining = sandbox.poll_last_result(
             lambda: filter_volumes_by_namespace(volumes.all_volumes.refresh(), {namespace}),
@@ -392,6 +404,7 @@ class VolumeLifecycle:
         sandbox.log(CLAIM_STEP, state=state, host=KUBERNETES, space=namespace)
         if remaining and wait:
             raise InconclusiveError(format_leftover_volumes(remaining))
+        return remaining
 
     def _list_driver_pods(self) -> PodList:
         """Return the driver's pods, without the finished ones that evictions leave behind."""
@@ -406,13 +419,36 @@ class VolumeLifecycle:
     def _check_pod_starts(self, pod: ExecTarget) -> Findings:
         """Wait for the pod, and return a finding if a mount failure keeps it from starting."""
         sandbox = self._sandbox
+        limit = sandbox.cluster.limits.pod_ready
         try:
-            sandbox.wait_until_ready(pod, within=sandbox.cluster.limits.pod_ready)
-        except InconclusiveError:
-            if findings := _check_no_mount_failure(pod, sandbox.get_warning_events(pod.pod)):
+            sandbox.wait_until_ready(pod, within=limit)
+        except InconclusiveError as error:
+            events = self._wait_for_mount_report(pod)
+            if findings := _check_no_mount_failure(pod, events):
                 return findings
+            later = list_events_after_mount(events)
+            # The pod's last warning is then an old one about its claim or its volume.
+            if later and all(event.reason == "Pulling" for event in later):
+                raise InconclusiveError(_describe_slow_start(later[-1], limit)) from error
             raise
         return ()
+
+    def _wait_for_mount_report(self, pod: ExecTarget) -> Sequence[Event]:
+        """Return the events of a pod that is not Ready, once they say whether it has its volume.
+
+        The kubelet reports a hung mount only after two minutes, which start later than the wait
+        for the pod does.
+        """
+        sandbox = self._sandbox
+        state = sandbox.wait_until_scheduled(pod, within=0.0)[pod.pod]
+        is_with_kubelet = state is not None and bool(state.node) and state.phase == "Pending"
+        observer = Events(sandbox.cluster, sandbox.client)
+        return sandbox.poll_last_result(
+            lambda: observer.of_pod.refresh(pod.namespace, pod.pod),
+            lambda events: bool(list_events_after_mount(events) or list_mount_failures(events)),
+            within=sandbox.cluster.limits.pod_ready if is_with_kubelet else 0.0,
+            description=f"the kubelet reports on the volume of {pod.pod}",
+        )
 
     def _delete_and_wait(self, kind: str, path: str) -> None:
         """Delete an object that this run created, and wait until it is gone."""

@@ -231,7 +231,33 @@ def _describe_leftover_volume(volume: Volume) -> Finding:
         f"only if it keeps failing: {commands}"
     )
     return Finding(
-        f"{message} ({excerpt(volume.phase)}), its driver has not deleted it", hint=Fix(hint)
+        f"{message} ({excerpt(volume.phase)}), its driver has not deleted it",
+        hint=Fix(hint),
+        subjects=[Subject(Kind.VOLUME, volume.name, is_temporary=True)],
+    )
+
+
+def add_leftover_volumes(finding: str, volumes: Sequence[Volume]) -> Finding:
+    """Return a finding about an image that stays, with the volumes that have stayed with it."""
+    result = Finding(finding)
+    for volume in volumes:
+        if not volume.is_retained:
+            # In the hint, it does not change which failure an earlier acceptance covers.
+            step = (
+                f"its PersistentVolume is left over too ({excerpt(volume.phase)}): "
+                f"kubectl describe pv {shlex.quote(volume.name)}"
+            )
+            hint = Diagnose("\n".join(filter(None, (result.hint, step))))
+            result = _add_subject(Finding(result, hint=hint), volume)
+    return result
+
+
+def _add_subject(finding: Finding, volume: Volume) -> Finding:
+    """Return the finding with the subject for which the session reads the driver's logs."""
+    return Finding(
+        finding,
+        cause=format_object_cause(PersistentVolume.kind_name, volume.name),
+        subjects=[Subject(Kind.VOLUME, volume.name, is_temporary=True)],
     )
 
 
@@ -356,8 +382,5 @@ def check_image_deleted(pool: PoolContents, volume: Volume) -> Findings:
     details = [f"image {excerpt(volume.image)} of volume {excerpt(volume.name)}"]
     finding = Finding(f"the deleted claim's image {message}", details=details, hint=Diagnose(hint))
     if volume.image in pool.images and not volume.is_retained:
-        cause = format_object_cause(PersistentVolume.kind_name, volume.name)
-        finding = Finding(
-            finding, cause=cause, subjects=[Subject(Kind.VOLUME, volume.name, is_temporary=True)]
-        )
+        finding = _add_subject(finding, volume)
     return (finding,)

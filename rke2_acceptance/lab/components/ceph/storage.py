@@ -119,7 +119,8 @@ def _build_storage_class(world: World) -> KubeObject:
     ceph = world.layout.ceph
     name, pool = (ceph.storage_class, ceph.pool) if ceph else (STORAGE_CLASS, CEPH_POOL)
     parameters = {"clusterID": CEPH_FSID, "pool": pool, "imageFeatures": "layering"}
-    for step in ("provisioner", "controller-expand", "node-stage"):
+    controller_steps = ("controller-expand", "controller-modify", "controller-publish")
+    for step in ("provisioner", *controller_steps, "node-stage"):
         key = f"csi.storage.k8s.io/{step}-secret"
         parameters |= {f"{key}-name": CSI_SECRET[1], f"{key}-namespace": CSI_SECRET[0]}
     return {

@@ -1,7 +1,8 @@
 """A simulation of Ceph's CSI driver, which provisions, mounts and deletes volumes.
 
 It logs what the chart's default levels show: every call of the driver, but only the events and the
-errors of its sidecars.
+errors of its sidecars. The words are those of ceph-csi 3.17, including the errors that it logs when
+all is well.
 """
 
 import json
@@ -69,17 +70,13 @@ def _provision_volume(world: World, store: ObjectStore, namespace: str, name: st
     )
     if not storage.can_provision:
         log_create()
-        message = (
-            f"failed to provision volume with StorageClass "
-            f'"{storage_class["metadata"]["name"]}": rpc '
-            "error: code = DeadlineExceeded desc = context deadline exceeded"
-        )
+        message = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
         events.record_event(
             world, store, claim, "ProvisioningFailed", message, source=_EVENT_SOURCE
         )
         _log_event(world, store, claim, "ProvisioningFailed", message)
         error = f'error syncing claim "{metadata["uid"]}": {message}'
-        _write_provisioner_log(world, store, "csi-provisioner", "E", error)
+        _log_sync_error(world, store, error)
         return
     image_id = world.seed.derive_uuid("image", metadata["uid"])
     image, handle = f"csi-vol-{image_id}", f"0001-0024-{CEPH_FSID}-0000000000000002-{image_id}"
@@ -130,12 +127,32 @@ def _release_volume(world: World, store: ObjectStore, claim: KubeObject) -> None
         volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete" or world.storage.retains_images
     )
     if not retained:
+        _log_deletion_races(world, store, volume["metadata"]["name"])
         _remove_image(world, store, volume["spec"]["csi"])
     if retained or world.storage.retains_volumes:
         volume["status"]["phase"] = "Released"
         store.put(volume)
     elif find_ready_api_server(world) is not None:
         apiwrites.finalize_deletion(world, store, volume)
+
+
+def _log_deletion_races(world: World, store: ObjectStore, volume: str) -> None:
+    """Log the errors of the sidecars, which race each other to detach and delete a volume."""
+    node = (world.layout.workers or world.layout.control_planes)[0].name
+    error = f"persistentvolume {volume} is still attached to node {node}"
+    text = f'"Volume deletion failed" err="{error}" PV="{volume}"'
+    _write_provisioner_log(world, store, "csi-provisioner", "E", text)
+    _log_sync_error(world, store, f'error syncing volume "{volume}": {error}')
+    error = (
+        f'PersistentVolume "{volume}" is invalid: metadata.finalizers: Forbidden: no new '
+        "finalizers can be added if the object is being deleted, found new finalizers "
+        '[]string{"kubernetes.io/pv-protection"}'
+    )
+    text = (
+        f'"Failed to remove finalizer from PersistentVolume" err={json.dumps(error)} '
+        f'PersistentVolume="{volume}"'
+    )
+    _write_provisioner_log(world, store, "csi-attacher", "E", text)
 
 
 def _remove_image(world: World, store: ObjectStore, csi: KubeObject) -> None:
@@ -146,10 +163,15 @@ def _remove_image(world: World, store: ObjectStore, csi: KubeObject) -> None:
     storage.images_being_removed += [image] if storage.interrupts_image_removal else []
     storage.volume_contents.pop(csi["volumeHandle"], None)
     log_delete = partial(_log_call, world, store, "DeleteVolume", csi["volumeHandle"])
+    image_id = world.seed.derive_hex("image id", image, digits=12)
+    task = f'rbd: adding task to remove image "{CEPH_POOL}/{image}" with id "{image_id}" from trash'
     if storage.cleanup_fails:
         log_delete(error="code = Internal desc = rados: ret=-110, Connection timed out")
+    elif storage.moves_images_to_trash and storage.retains_volumes:
+        # The driver hangs here if Ceph's manager does not answer.
+        log_delete(step=task)
     else:
-        log_delete(response={})
+        log_delete(step=task, response={})
     for pod in _list_provisioners(store)[:1] if storage.driver_restarts else ():
         for status in pod["status"]["containerStatuses"]:
             if status["name"] == _DRIVER_CONTAINER:
@@ -229,18 +251,27 @@ def _log_call(
     *,
     response: KubeObject | None = None,
     error: str = "",
+    step: str = "",
 ) -> None:
-    """Log one call of the driver. Without a response or an error, the call hangs."""
+    """Log one call of the driver and a step of it. Without a response or an error, it hangs."""
     world.storage.driver_calls += 1
-    prefix = f"ID: {world.storage.driver_calls} Req-ID: {request_id} GRPC"
+    prefix = f"ID: {world.storage.driver_calls} Req-ID: {request_id}"
     write = partial(_write_provisioner_log, world, store, _DRIVER_CONTAINER)
     id_field = "name" if method == "CreateVolume" else "volume_id"
-    write("I", f"{prefix} call: /csi.v1.Controller/{method}")
-    write("I", f'{prefix} request: {{"{id_field}":"{request_id}","secrets":"***stripped***"}}')
+    write("I", f"{prefix} GRPC call: /csi.v1.Controller/{method}")
+    write("I", f'{prefix} GRPC request: {{"{id_field}":"{request_id}","secrets":"***stripped***"}}')
+    if step:
+        write("I", f"{prefix} {step}")
     if error:
-        write("E", f"{prefix} error: rpc error: {error}")
+        write("E", f"{prefix} GRPC error: rpc error: {error}")
     elif response is not None:
-        write("I", f"{prefix} response: {json.dumps(response, separators=(',', ':'))}")
+        write("I", f"{prefix} GRPC response: {json.dumps(response, separators=(',', ':'))}")
+
+
+def _log_sync_error(world: World, store: ObjectStore, error: str) -> None:
+    """Log the error after which the provisioner's sidecar retries a claim or a volume."""
+    text = f'"Unhandled Error" err={json.dumps(error)} logger="UnhandledError"'
+    _write_provisioner_log(world, store, "csi-provisioner", "E", text)
 
 
 def _log_event(

@@ -12,7 +12,8 @@ from rke2_acceptance.cluster.queries.kube.pod_model import ContainerStatus
 from rke2_acceptance.cluster.queries.log_lines import parse_log_line
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
-from rke2_acceptance.components.ceph.csi.logs import DRIVER_CONTAINER, GRPC_LINE
+from rke2_acceptance.components.ceph.csi.logs import CALL_ID, DRIVER_CONTAINER, GRPC_LINE
+from rke2_acceptance.components.ceph.csi.mount_events import drop_solved_attach_errors
 from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER
 from rke2_acceptance.operations.diagnosis.examination.explain import summarize_reason
 from rke2_acceptance.operations.diagnosis.examination.pod_reduction import reduce_messages
@@ -60,7 +61,9 @@ def is_rbd_driver(driver: str) -> bool:
 
 def quote_rbd_events(step: Step, events: Sequence[Event], command: str) -> None:
     """Add the current warnings among these events. Of equally specific ones, the first leads."""
-    warnings = [event for event in reversed(events) if event.type == "Warning"]
+    warnings = [
+        event for event in drop_solved_attach_errors(events)[::-1] if event.type == "Warning"
+    ]
     current = [
         event
         for event in warnings
@@ -133,7 +136,11 @@ def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:
     errors = []
     calls = {}
     unanswered = {}
+    last_lines = {}
     for line in map(parse_log_line, texts):
+        # The driver logs `Slow GRPC` every 30 seconds for as long as a call hangs.
+        if (call_id := CALL_ID.match(line.text)) and " Slow GRPC " not in line.text:
+            last_lines[call_id["number"]] = line.text
         match = GRPC_LINE.match(line.text)
         if match is None:
             # A healthy driver logs errors too, such as `omap not found` for a pool's first volume.
@@ -152,7 +159,28 @@ def _reduce_calls(texts: Iterable[str]) -> list[DecisiveLine]:
     for call in reduce_messages(list(unanswered.values())[:1]):
         quote = f"{call.quote} (no response follows)"
         errors.append(replace(call, quote=quote, strength=Strength.HINT, cause=hang))
+    errors += _find_wait_for_manager(last_lines.values())
     return sorted(errors, key=lambda error: error.strength)[:1]
+
+
+def _find_wait_for_manager(last_lines: Iterable[str]) -> list[DecisiveLine]:
+    """Return the request to Ceph's manager if it is the last line that a call has logged."""
+    cause = load_known_lines().causes.get("ceph-manager-silent")
+    # The call's prefix would take the place of the request in a shortened quote.
+    requests = [
+        text[text.find("rbd: ") :]
+        for text in last_lines
+        if cause and cause.match.matches(normalize_line(text))
+    ]
+    return [
+        replace(
+            line,
+            quote=f"{line.quote} (no response follows)",
+            strength=Strength.KNOWN_ERROR,
+            cause=cause,
+        )
+        for line in reduce_messages(requests[:1])
+    ]
 
 
 def _rate_errors(messages: Iterable[str]) -> Iterator[DecisiveLine]:

@@ -63,6 +63,9 @@ _ENDS_WITH_TOKEN_IN_PROSE: Final = re.compile(
     r"(?i)[a-z]{2}:? [\w-]{0,40}(?:token|secret|credential)s?\Z"
 )
 _ERROR_SOURCE: Final = re.compile(r"(?:x509|tls|oauth2|oidc|https?|net/http):")
+_API_ERROR_ABOUT_SECRET: Final = re.compile(
+    rf'secrets \\{{0,7}}"{_NAME}\\{{0,7}}" (?:not found|is forbidden|already exists)'
+)
 _END_OF_MESSAGE: Final = re.compile(r"""(?:\\*["']|\\n|[;\]])[\s,}\]"'\\]*(?:"\w+":.*)?\Z""")
 _NEXT_WORD: Final = re.compile(r" [a-z]{2,14}\b")
 _PUNCTUATION: Final = ".,:;()`"
@@ -379,6 +382,9 @@ def _continues_sentence(subject: str, tokens: list[str]) -> bool:
     """Return whether the words after a colon go on with the sentence before it."""
     # Go joins the causes of an error with colons: `failed to get token: connection refused`.
     if _ENDS_WITH_TOKEN_IN_PROSE.search(subject) and _starts_like_sentence(tokens[0]):
+        return True
+    # The API's error starts with the resource: `secret "default/csi": secrets "csi" not found`.
+    if _API_ERROR_ABOUT_SECRET.match(" ".join(tokens[:4])):
         return True
     if len(tokens) < 2:
         return False

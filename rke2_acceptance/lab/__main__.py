@@ -121,13 +121,15 @@ async def _handle_control_messages(lab: Lab) -> None:
     # Some kinds of stdin cannot be polled, so read it in a thread that is never joined.
     loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1)
     while line := await loop.run_in_executor(thread, sys.stdin.buffer.readline):
+        before = lab.read_applied_phase()
         # The parent must be told about any error.
         try:
             await _apply_control_message(lab, json.loads(line))
         except Exception as error:
             _send_to_parent(ok=False, error=f"{type(error).__name__}: {error}")
         else:
-            _send_to_parent(ok=True)
+            has_moved = lab.read_applied_phase() is not before
+            _send_to_parent(ok=True, **{"left_phase": before.value} if has_moved else {})
 
 
 async def _apply_control_message(lab: Lab, message: dict[str, Any]) -> None:

@@ -74,9 +74,9 @@ class LabProcess:
                 raise LabProcessError(_read_error(stderr_file) or "the process exited")
         return _handle_first_message(json.loads(output))
 
-    def apply_phase(self, phase: str) -> None:
-        """Tell the lab to advance the cluster to a phase, and wait until it has."""
-        self.send({"apply": phase}, f"phase {phase}")
+    def apply_phase(self, phase: str) -> str | None:
+        """Advance the cluster to a phase, and return the phase that it has left for good."""
+        return self.send({"apply": phase}, f"phase {phase}").get("left_phase")
 
     def apply_scenario(self, path: Path) -> None:
         """Tell the lab to inject a scenario's faults, and wait until it has."""
@@ -90,8 +90,8 @@ class LabProcess:
         request = {"step": step, "node": node, "authorized": authorized}
         self.send(request | {"roll": summary | members}, f"the step {step}")
 
-    def send(self, message: dict[str, Any], description: str) -> None:
-        """Send a control message, and raise `LabProcessError` unless the lab confirms it."""
+    def send(self, message: dict[str, Any], description: str) -> dict[str, Any]:
+        """Send a control message, and return the lab's confirmation or raise `LabProcessError`."""
         assert self.process.stdin is not None
         try:
             self.process.stdin.write(json.dumps(message).encode() + b"\n")
@@ -102,6 +102,7 @@ class LabProcess:
         reply = _read_message(self.process, timeout)
         if not reply.get("ok"):
             raise LabProcessError(f"the lab could not apply {description}: {reply.get('error')}")
+        return reply
 
     def stop(self) -> list[str]:
         """Stop the lab, wait for it to exit, and return its warnings."""

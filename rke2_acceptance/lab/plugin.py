@@ -70,10 +70,10 @@ def pytest_configure(config: pytest.Config) -> None:
 # pytest looks for implementations only under names that begin with `pytest_`; `specname` says
 # which hook is meant.
 @pytest.hookimpl(specname="rke2_phase_starting", optionalhook=True)
-def pytest_rke2_phase_starting(config: pytest.Config, phase: str) -> None:
+def pytest_rke2_phase_starting(config: pytest.Config, phase: str) -> str | None:
     """Apply the phase in the lab, as the operator would have done by now."""
-    if child := _get_lab_unless_restoring(config):
-        child.apply_phase(phase)
+    child = _get_lab_unless_restoring(config)
+    return child.apply_phase(phase) if child else None
 
 
 @pytest.hookimpl(specname="rke2_roll_step_starting", optionalhook=True)

@@ -84,7 +84,7 @@ class Lab:
         if not self.layout.has(Part.RUNBOOK_SITE):
             # The cluster has never had the runbook's bring-up, so it is always complete.
             self._fixed_phase = Phase.G
-        self.world = self._build_world(self._fixed_phase or self._read_applied_phase())
+        self.world = self._build_world(self._fixed_phase or self.read_applied_phase())
         self.port = 0
         self._applied_scenarios = list(settings.scenarios)
         self._ssh_servers: SshServers | None = None
@@ -155,7 +155,7 @@ class Lab:
             login.log_in_after_refusal(self.world.gitops)
         if self._fixed_phase is not None:
             return
-        applied = self._read_applied_phase()
+        applied = self.read_applied_phase()
         if phase.position > applied.position:
             if persist:
                 self._write_state_file("applied", phase.value)
@@ -172,7 +172,7 @@ class Lab:
         return (
             any(scenario.postpones_ceph for scenario in self.settings.scenarios)
             and not (self.state_directory / _CEPH_APPLIED_FILE).exists()
-            and not self._read_applied_phase().has_reached(Phase.F)
+            and not self.read_applied_phase().has_reached(Phase.F)
         )
 
     def _list_fault_scenarios(self) -> list[Scenario]:
@@ -283,7 +283,7 @@ class Lab:
                 world.objects.put(secret)
         world.storage.on_secret_created = note
 
-    def _read_applied_phase(self) -> Phase:
+    def read_applied_phase(self) -> Phase:
         """Return the last applied runbook phase from the state file, or phase 0 by default."""
         try:
             return Phase.from_name((self.state_directory / "applied").read_text(encoding="utf-8"))

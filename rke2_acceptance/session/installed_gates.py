@@ -67,7 +67,11 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     config = session.config
     if exitstatus != pytest.ExitCode.NO_TESTS_COLLECTED or hasattr(config, "workerinput"):
         return
-    if _HAS_OTHER_TESTS in config.stash or _selects_missing_tests(config):
+    if (
+        _HAS_OTHER_TESTS in config.stash
+        or _selects_missing_tests(config)
+        or _only_names_cluster(config)
+    ):
         config.add_cleanup(lambda: print(_format_advice(config), file=sys.stderr))
 
 
@@ -82,8 +86,10 @@ def _format_advice(config: pytest.Config) -> str:
         words.append("--inventory=PATH")
     elif paths:
         reason = "the command names other paths"
-    else:
+    elif _HAS_OTHER_TESTS in config.stash or _selects_missing_tests(config):
         reason = "this project has its own tests"
+    else:
+        reason = "neither -m nor --gate selects them"
     return (
         f"The tests of {COMMAND_NAME} were not collected, because {reason}.\n"
         f"If you meant those, run: {redact(shlex.join(words))}"
@@ -99,7 +105,25 @@ def _selects_missing_tests(config: pytest.Config) -> bool:
         or list_selected_kinds(option.markexpr)
         or any(map(_SUITE_MARKER.fullmatch, list_selected_markers(config)))
     )
-    if not selects_suite or invocation.list_command_options(config):
+    return bool(selects_suite) and _lacks_built_in_tests(config)
+
+
+def _only_names_cluster(config: pytest.Config) -> bool:
+    """Return whether the command names a cluster but no tests, as `pytest --lab -k etcd` does."""
+    if config.option.file_or_dir or not _lacks_built_in_tests(config):
+        return False
+    if invocation.has_cluster_options(config):
+        return True
+    # `$RKE2_INVENTORY` may be exported in the shell of another project.
+    if not (config.option.keyword and _names_cluster(config)):
+        return False
+    paths = [*_list_paths(config), *_list_project_roots(config)]
+    return not any(_has_test_files(config, path, []) for path in paths)
+
+
+def _lacks_built_in_tests(config: pytest.Config) -> bool:
+    """Return whether the run collects tests, but from paths without the built-in ones."""
+    if invocation.list_command_options(config):
         return False
     paths = _list_paths(config)
     return not any(path == SUITE_DIR or path.is_relative_to(_TESTS_DIR) for path in paths)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.common.messages.text import sanitize
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,6 +41,26 @@ ROLL_CONTEXT: pytest.StashKey[RollContext] = pytest.StashKey()
 """The context of a gate of a roll, in the stash of its item."""
 NEXT_NODE: pytest.StashKey[Node | None] = pytest.StashKey()
 """The node that `next` is about to release, for the custom checks of a roll."""
+EARLY_NOTES: pytest.StashKey[list[str]] = pytest.StashKey()
+"""The notes that wait for the run to start."""
+
+
+def add_early_note(config: pytest.Config, text: str) -> None:
+    """Add a note to the run, even before it exists. Without a run, it is printed at the end."""
+    if RUN in config.stash:
+        config.stash[RUN].add_note(text)
+        return
+    if EARLY_NOTES not in config.stash:
+        waiting = config.stash[EARLY_NOTES] = []
+        config.add_cleanup(lambda: _print_notes(waiting))
+    if text not in config.stash[EARLY_NOTES]:
+        config.stash[EARLY_NOTES].append(text)
+
+
+def _print_notes(notes: list[str]) -> None:
+    """Print the notes that no run has taken."""
+    for note in notes:
+        print(f"note: {sanitize(note, 1000)}", file=sys.stderr)
 
 
 def require_current_run(config: pytest.Config) -> Run:

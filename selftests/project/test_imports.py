@@ -11,7 +11,7 @@ from selftests.project.tree import ROOT, imports, modules
 
 # Each package may import only those after it (docs/development/architecture.md).
 LAYERS = [
-    *("api", "cli", "lab", "session", "operations", "components", "drills", "records"),
+    *("__main__", "api", "cli", "lab", "session", "operations", "components", "drills", "records"),
     *("procedures", "cluster", "common", "compat"),
 ]
 COMPONENTS = [
@@ -55,6 +55,7 @@ BELOW = {
         *("operations.requirements", "records.monitoring", "compat"),
     ],
     "lab": ["records.applylog", "operations.restore.action_file"],
+    "__main__": ["cli"],
     "api": ["session"],
     "cli": ["session", "lab"],
     "compat": [],

@@ -68,6 +68,15 @@ def test_a_negated_marker_selects_no_gates(tmp_path):
     assert ADVICE not in result.text
 
 
+@pytest.mark.parametrize("files", [{}, {"test_db.py": DESTRUCTIVE_TEST}], ids=["empty", "project"])
+def test_a_keyword_alone_collects_no_gates_but_gets_the_command(tmp_path, files):
+    write_files(tmp_path, files)
+    result = suite("--lab", "-k", "etcd", "--collect-only", cwd=tmp_path)
+    assert result.status == 5, result.text
+    assert "neither -m nor --gate selects them" in result.text
+    assert result.text.rstrip().endswith("--lab -k etcd --collect-only")
+
+
 def test_without_a_cluster_the_advice_asks_for_one(tmp_path):
     result = suite("-m", "gate_c", cwd=tmp_path)
     assert result.status == 5, result.text

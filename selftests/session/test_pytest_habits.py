@@ -2,6 +2,8 @@
 
 import json
 import re
+import subprocess
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -12,7 +14,7 @@ from rke2_acceptance.session.report_names import name_selection
 from rke2_acceptance.session.state import SUITE_ACTIVE
 from selftests.passed import pass_all_before
 from selftests.project.tree import ROOT
-from selftests.session.suite import WETOPI, suite
+from selftests.session.suite import WETOPI, environment, suite
 
 PING = "tests/phase_b/test_gates.py::test_ping_to_the_vip_loses_nothing"
 
@@ -62,6 +64,7 @@ def test_pytests_summary_stands_between_the_rows_and_the_result(tmp_path):
     assert rows.startswith("lab (rehearsal) | phase C, 2 read-only gates"), result.text
     assert re.findall(r"(?m)^  PASS  (\S+)", rows) == ["C.2", "C.3"]
     assert "tests/" not in rows
+    assert "note:" not in result.text
     assert "slowest 1 durations" in summary
     assert summary.count("\nPASSED tests/phase_c/") == 4
     assert "2 of 2 read-only gates PASS" in summary.rpartition("=\n")[2]
@@ -90,6 +93,29 @@ def test_a_report_is_named_after_its_selection(path, options, expected):
         invocation_params=SimpleNamespace(dir=ROOT),
     )
     assert name_selection(config) == expected
+
+
+WAITS_FOR_A_CHECK = """
+import pytest
+
+def pytest_itemcollected(item):
+    item.add_marker(pytest.mark.dependency(depends=["mine"], scope="session"))
+"""
+
+
+@pytest.mark.thorough
+def test_a_jump_of_the_lab_and_an_ignored_marker_get_notes(with_plugin, tmp_path):
+    result = with_plugin(WAITS_FOR_A_CHECK, "--lab", f"--reports={tmp_path}", "--gate=C.1")
+    assert "marker on C.1 has no effect" in result.text
+    assert "a gate of your own to the preceding phase, B" in result.text
+    assert "moved the lab from phase 0 to phase C" in result.text
+
+
+def test_the_package_runs_as_the_command_beside_a_file_with_the_name_of_a_module(tmp_path):
+    (tmp_path / "email.py").write_text("raise SystemExit('it was imported')")
+    command = [sys.executable, "-m", "rke2_acceptance", "--version"]
+    output = subprocess.check_output(command, cwd=tmp_path, env=environment(), text=True)
+    assert output.startswith("rke2-acceptance ")
 
 
 @pytest.mark.thorough

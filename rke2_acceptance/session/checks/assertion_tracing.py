@@ -79,10 +79,12 @@ class AssertionTracer:
 
     Attributes:
         has_asserted: Whether it has reached an assertion.
+        was_displaced: Whether a debugger has ended the tracing, so that it may have missed one.
     """
 
     def __init__(self, module_name: str) -> None:
         self.has_asserted = False
+        self.was_displaced = False
         # The user's code may be installed like a library.
         self._user_packages = {_get_package(module_name)} - INTERNAL_PACKAGES
         self._is_active = False
@@ -130,6 +132,8 @@ class AssertionTracer:
             yield
         finally:
             self._is_active = False
+            if self._sees_lines and not self.has_asserted and sys.gettrace() != self._on_call:
+                self.was_displaced = True
             self._asserting_frame = None
             self._install(previous if callable(previous) else None)
             install_in_threads(previous_in_threads)
@@ -163,7 +167,7 @@ class AssertionTracer:
 
     def _is_user_frame(self, frame: FrameType) -> bool:
         """Return whether the frame runs a test, a fixture or a helper."""
-        if not _is_library_file(frame.f_code.co_filename):
+        if not is_library_file(frame.f_code.co_filename):
             return True
         return _get_package(frame.f_globals.get("__name__")) in self._user_packages
 
@@ -193,7 +197,7 @@ def _is_asserting_call(frame: FrameType) -> bool:
 
 
 @cache
-def _is_library_file(filename: str) -> bool:
+def is_library_file(filename: str) -> bool:
     """Return whether code is generated, or belongs to Python, the suite or an installed package."""
     if filename.startswith(("<", f"{sysconfig.get_path('stdlib')}/", *_SUITE_DIRECTORIES)):
         return True

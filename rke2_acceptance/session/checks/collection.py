@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import os
-import sys
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
@@ -22,7 +21,7 @@ from rke2_acceptance.procedures.gates.sources import list_gate_directories
 from rke2_acceptance.procedures.model.run_kinds import find_kind_of_path
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
-from rke2_acceptance.session.checks import skips, with_suite
+from rke2_acceptance.session.checks import skips, user_config, with_suite
 from rke2_acceptance.session.marks import (
     CUSTOM_CHECK,
     get_gate,
@@ -266,9 +265,9 @@ def pytest_pycollect_makemodule(
     config = parent.config
     directories = list_gate_directories(config.stash.get(CLUSTER, None))
     has_gates = any(map(module_path.is_relative_to, directories))
-    if (has_gates or config.rootpath == SUITE_DIR) and str(module_path.parent) not in sys.path:
+    if has_gates or config.rootpath == SUITE_DIR:
         # With the suite's import mode, a test could not import a module next to it.
-        sys.path.append(str(module_path.parent))
+        user_config.add_import_directories(config, [module_path.parent])
     inside = module_path.is_relative_to(config.rootpath)
     nodeid = None if inside else os.path.relpath(module_path, config.rootpath)
     collector = OwnGatesModule if has_gates else CustomCheckModule

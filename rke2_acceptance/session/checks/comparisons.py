@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import ast
 import re
+from copy import deepcopy
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.messages.text import shorten
+from rke2_acceptance.records.applylog.redaction.redact import redact
 from rke2_acceptance.session.checks.assertion_tracing import find_assertion
 
 if TYPE_CHECKING:
@@ -55,12 +57,44 @@ def describe_comparison(
         subject = test.comparators[0]
         relation = reversed_relation
         observed, expected = expected, observed
-    name = shorten(ast.unparse(subject), _MAX_VALUE_LENGTH) if shows_source else "the value"
+    name = _format_without_literals(subject) if shows_source else "the value"
     return Finding(
         f"{name} is {observed}",
         expected=f"expected {relation}{expected}",
         details=_name_objects(subject, frame),
     )
+
+
+def describe_condition(frame: FrameType, line_number: int) -> str:
+    """Return which condition an `assert` found false, or an empty string for another statement."""
+    assertion = find_assertion(frame, line_number)
+    return f"not true: {_format_without_literals(assertion.test)}" if assertion else ""
+
+
+class _LiteralRemover(ast.NodeTransformer):
+    """Replaces the literals in an expression, which may be secret, except the keys of lookups."""
+
+    def visit_Constant(self, node: ast.Constant) -> ast.expr:
+        """Return an ellipsis in place of a text or of a number that is long enough for a PIN."""
+        is_harmless = not isinstance(node.value, str | bytes) and len(str(node.value)) < 6
+        return node if is_harmless else ast.Constant(...)
+
+    def visit_JoinedStr(self, _node: ast.JoinedStr) -> ast.expr:
+        """Return an ellipsis in place of an f-string."""
+        return ast.Constant(...)
+
+    def visit_Subscript(self, node: ast.Subscript) -> ast.expr:
+        """Keep a constant key, as in `volume['state']`."""
+        node.value = self.visit(node.value)
+        if not isinstance(node.slice, ast.Constant):
+            node.slice = self.visit(node.slice)
+        return node
+
+
+def _format_without_literals(expression: ast.expr) -> str:
+    """Return an expression as it may be stored in a file."""
+    text = ast.unparse(_LiteralRemover().visit(deepcopy(expression)))
+    return shorten(redact(text), _MAX_VALUE_LENGTH)
 
 
 def _name_objects(expression: ast.expr, frame: FrameType) -> list[str]:

@@ -1,13 +1,11 @@
-"""Formats an exception from a custom check with its file and line, and without a traceback."""
+"""Formats an exception from a custom check with the user's files and lines, but no source."""
 
 from __future__ import annotations
 
+import builtins
 import json
 import linecache
-import os
 import re
-import sys
-import traceback
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -15,15 +13,18 @@ import pytest
 
 from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.cluster.queries.secrets import register_reply
-from rke2_acceptance.common.findings.verdicts import INTERNAL_PACKAGES
-from rke2_acceptance.records.applylog.redaction.redact import redact
-from rke2_acceptance.session.checks import comparisons, subprocesses
+from rke2_acceptance.session.checks import comparisons, subprocesses, tracebacks
 from rke2_acceptance.session.output.sanitize import sanitize_output
 
 if TYPE_CHECKING:
     from types import FrameType
 
 _MAX_LINE_LENGTH: Final = 300
+_NO_MESSAGE: Final = "the assertion is false"
+_MESSAGES_WITHOUT_VALUES: Final = frozenset({"assert False", "assert not True", _NO_MESSAGE})
+_CALL_IN_WHERE_LINE: Final = re.compile(
+    r"(?P<start> \+.*? = )(?P<function>[\w.]+)\(.+\)(?P<attribute>[\w.]*)"
+)
 
 
 def format_custom_check_error(
@@ -34,12 +35,7 @@ def format_custom_check_error(
     For a gate, a comparison is split into the value that was observed and the one expected.
     `is_import` says that the error occurred while a file was imported, and not in a test.
     """
-    frames = [
-        (frame, line)
-        for frame, line in traceback.walk_tb(error.__traceback__)
-        if frame.f_globals.get("__name__", "").partition(".")[0]
-        not in INTERNAL_PACKAGES | sys.stdlib_module_names
-    ]
+    frames = tracebacks.list_outside_frames(error)
     if frames:
         _register_secret_variables(*frames[-1])
     processes = subprocesses.find_processes(error)
@@ -53,7 +49,7 @@ def format_custom_check_error(
     relevant = [line for line in lines if line and not line.startswith("  ")]
     # In pytest's "where" lines, an object's repr is not useful and may contain the environment.
     relevant = [
-        line
+        _hide_arguments(line)
         for line in relevant
         if not line.startswith(" +")
         or (shows_source and len(line) <= _MAX_LINE_LENGTH and "<" not in line)
@@ -69,17 +65,23 @@ def format_custom_check_error(
         comparison = comparisons.describe_comparison(
             relevant, *frames[-1], shows_source=shows_source
         )
-    if frames:
-        (last,) = traceback.StackSummary.extract(iter(frames[-1:]))
-        if shows_source and truncated and truncated[0] in {"assert False", "assert not True"}:
-            truncated[0] = f"not true: {redact(last.line or '').rpartition('assert ')[2]}"
-        location = f"at {os.path.relpath(last.filename)}:{last.lineno}"
-        truncated.append(f"{location}: {last.line}" if shows_source else location)
+    if frames and shows_source and truncated and truncated[0] in _MESSAGES_WITHOUT_VALUES:
+        truncated[0] = comparisons.describe_condition(*frames[-1]) or truncated[0]
+    truncated += tracebacks.format_locations(tracebacks.list_user_frames(error))
     if comparison:
         # What is left is the assertion's own message, if it has one, and its location.
         rest = [line for line in truncated if not line.startswith(("assert ", " +"))]
         return Finding(comparison, details=[*comparison.details, *rest])
     return Finding("".join(truncated[:1]), details=truncated[1:])
+
+
+def _hide_arguments(line: str) -> str:
+    """Return a "where" line without the literals and variables that the test passed to a call."""
+    match = _CALL_IN_WHERE_LINE.fullmatch(line)
+    # The argument of a function such as `len` is what the assertion is about.
+    if match is None or hasattr(builtins, match["function"]):
+        return line
+    return f"{match['start']}{match['function']}(…){match['attribute']}"
 
 
 def _register_secret_variables(frame: FrameType, line_number: int) -> None:
@@ -100,7 +102,7 @@ def _describe_error(error: BaseException, *, is_import: bool) -> str:
     if isinstance(error, pytest.FixtureLookupError):
         return f"there is no fixture {error.argname!r}; --fixtures lists them"
     if isinstance(error, AssertionError | pytest.fail.Exception):
-        return str(error) or "the assertion is false"
+        return str(error) or _NO_MESSAGE
     if type(error).__module__.startswith("kubernetes.") and "status" in vars(error):
         try:
             reason = json.loads(vars(error)["body"])["message"]

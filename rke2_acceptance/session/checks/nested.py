@@ -2,12 +2,11 @@
 
 Only the open roll tells whether a step has checks, so pytest's own collection is over by then. The
 checks go through the same hooks as any other, but their gate reports and logs their verdicts.
-The checks' own `pytest.ini` and the hook `pytest_collection_modifyitems` are not used.
+The hook `pytest_collection_modifyitems` is not used.
 """
 
 from __future__ import annotations
 
-import sys
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
@@ -21,7 +20,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Level, format_find
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.operations.roll_checks.check_files import list_conftest_directories
 from rke2_acceptance.session.arguments import invocation
-from rke2_acceptance.session.checks import collection, with_suite
+from rke2_acceptance.session.checks import collection, user_config, with_suite
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
 from rke2_acceptance.session.entry import has_gate_decorator
 from rke2_acceptance.session.marks import CUSTOM_CHECK, IS_NESTED
@@ -57,7 +56,8 @@ def collect_checks(session: pytest.Session, files: CheckFiles) -> list[pytest.It
     collection.provide_molecule_inventory(config)
     directories = dict.fromkeys(file.parent for file in files.names)
     # A conftest.py may import its neighbours too, and is loaded before any file of tests.
-    sys.path += [str(directory) for directory in directories if str(directory) not in sys.path]
+    user_config.add_import_directories(config, directories)
+    user_config.adopt_settings(config, files.paths)
     collector = _Collector(session, files)
     with _keep_capturing(config), catch_warnings_for_item(config, config.hook, "collect", None):
         items = collector.collect()

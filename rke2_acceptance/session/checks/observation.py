@@ -168,6 +168,8 @@ def _include_fixtures(
         used = set(inspection.list_requested_fixtures(item))
     if any(observations[fixture].tracer.has_asserted for fixture in used.intersection(fixtures)):
         observation.tracer.has_asserted = True
+    if any(observations[fixture].tracer.was_displaced for fixture in fixtures):
+        observation.tracer.was_displaced = True
     return [fixture for fixture in fixtures if fixture in used]
 
 
@@ -255,7 +257,8 @@ def _list_notes(observation: Observation, run: Run, attempt: GateAttempt) -> Ite
                 f"the test read only the empty output of the command at {command.location}, "
                 f"which failed with {_quote_error(command, errors)}"
             )
-    if not (observation.tracer.has_asserted or attempt.gate.attested):
+    tracer = observation.tracer
+    if not (tracer.has_asserted or tracer.was_displaced or attempt.gate.attested):
         yield "the test reached no assertion"
     activity = run.drill_activity
     if activity and not (activity.has_confirmed_fault or activity.own_change):

@@ -5,6 +5,7 @@ PYTEST_DONT_REWRITE: the command imports it before pytest starts.
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from functools import cache
@@ -17,6 +18,7 @@ from _pytest.config import get_config
 from rke2_acceptance.common.messages.argument_errors import RejectedArgumentsError
 from rke2_acceptance.common.messages.exhaustion import describe_exhaustion
 from rke2_acceptance.common.workstation.installation import SUITE_DIR
+from rke2_acceptance.session.checks import user_config
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -79,12 +81,18 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests(early_config: pytest.Config, args: list[str]) -> None:
-    """Default to the gates, and look in the suite for a path that does not exist here."""
+    """Default to the gates, look in the suite for a missing path, and read the user's settings."""
     paths: list[str] = early_config.known_args_namespace.file_or_dir
     for index, word in enumerate(paths):
         path = word.partition("::")[0]
         if word in args and not Path(path).exists() and (SUITE_DIR / path).exists():
             paths[index] = args[args.index(word)] = f"{SUITE_DIR}/{word}"
+    # A conftest.py may need `pythonpath`. The user's `-c` replaces the suite's, which comes first.
+    if early_config.inipath and early_config.inipath != SUITE_DIR / "pyproject.toml":
+        user_config.adopt_file(early_config, early_config.inipath)
+    else:
+        files = (Path(os.path.abspath(word.partition("::")[0])) for word in paths)  # noqa: PTH100 it removes `..`
+        user_config.adopt_settings(early_config, filter(os.path.exists, files))
     if not paths:
         paths.append(str(SUITE_DIR / "tests"))
         args.insert(0, paths[0])

@@ -18,6 +18,7 @@ from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.procedures.gates import find_gate
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
 from rke2_acceptance.session.order.prerequisites import find_unsatisfied
+from rke2_acceptance.session.state import add_early_note
 
 if TYPE_CHECKING:
     from rke2_acceptance.procedures.model.procedure import TaskGraph
@@ -41,6 +42,29 @@ def _is_user_name(item: pytest.Item, name: str) -> bool:
 def _get_result_name(item: pytest.Item, key: str) -> str:
     """Return the name under which the plugin stores a gate's result."""
     return f"rke2-acceptance gate {key}" if _is_user_name(item, key) else key
+
+
+def note_ignored_marker(item: pytest.Item, graph: TaskGraph) -> None:
+    """Add a note if a user has given a gate a `dependency` marker, which `mark_gate` overrides.
+
+    Obeying it could block a gate that must be able to run, such as those after F6's reset.
+    """
+    gate = get_gate(item)
+    if gate is None or not any(
+        marker.kwargs.get("depends") or marker.args[1:]
+        for marker in item.iter_markers("dependency")
+    ):
+        return
+    if gate.is_declared:
+        advice = "use `after=` in its @gate"
+    elif previous := graph.procedure.previous_steps.get(gate.phase):
+        advice = f"add a gate of your own to the preceding phase, {previous.value}"
+    else:
+        advice = "add a gate of your own, and run it first"
+    add_early_note(
+        item.config,
+        f"the `dependency` marker on {gate.id} has no effect; to make it wait, {advice}",
+    )
 
 
 def mark_gate(item: pytest.Item, prerequisite_keys: list[str]) -> None:

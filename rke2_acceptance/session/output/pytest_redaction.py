@@ -12,14 +12,16 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from _pytest.config import ConftestImportFailure
 from _pytest.junitxml import xml_key
 
 from rke2_acceptance.records.applylog.redaction.redact import REDACTOR, is_secret_field
 from rke2_acceptance.records.applylog.redaction.secret_names import REDACTED_MARKER
 from rke2_acceptance.session.checks.subprocesses import remember_failed_processes
 from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.output.displayed_paths import get_displayed_path
 from rke2_acceptance.session.output.sanitize import RedactedStream, sanitize_output
-from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.session.state import CLUSTER, add_early_note
 
 if TYPE_CHECKING:
     import logging
@@ -37,6 +39,9 @@ def install_redaction(config: pytest.Config) -> None:
         return
     config.pluginmanager.register(_RedactionPlugin(config), _PLUGIN_NAME)
     _redact_console(config)
+    if config.option.showlocals:
+        config.option.showlocals = False
+        add_early_note(config, "-l has no effect: local variables may be secret, so none are shown")
     if cluster := config.stash.get(CLUSTER, None):
         REDACTOR.declare_public(
             [cluster.name, cluster.admin_host, *(node.name for node in cluster.nodes)]
@@ -47,6 +52,52 @@ def install_redaction(config: pytest.Config) -> None:
         _redact_cache(cache)
 
 
+class _ImportErrorReport(pytest.CollectReport):
+    """The report of a file that cannot be imported. Only the console gets the source lines."""
+
+    displayed_path: str
+    source_lines: list[str]
+
+    @classmethod
+    def replace(cls, report: pytest.CollectReport, config: pytest.Config) -> pytest.CollectReport:
+        """Return such a report in place of pytest's, unless that only has a message."""
+        from rke2_acceptance.session.checks import error_messages, tracebacks
+
+        call = vars(report).get("call")
+        error = call.excinfo.value if call and call.excinfo else None
+        if isinstance(error, ConftestImportFailure | pytest.Collector.CollectError):
+            error = error.__cause__
+        if error is None or not (
+            isinstance(error, SyntaxError) or tracebacks.list_outside_frames(error)
+        ):
+            return report
+        return cls(
+            report.id,
+            "failed",
+            str.__str__(error_messages.format_custom_check_error(error, is_import=True)),
+            None,
+            report.sections,
+            call=call,
+            displayed_path=get_displayed_path(config, report.fspath),
+            source_lines=list(tracebacks.format_source(tracebacks.list_user_frames(error))),
+        )
+
+    @property
+    def head_line(self) -> str:
+        """The path in the heading of pytest's section."""
+        return self.displayed_path
+
+    @property
+    def longreprtext(self) -> str:
+        """The text for the HTML report."""
+        return str(self.longrepr)
+
+    def toterminal(self, out: Any) -> None:
+        """Print the source lines and the error."""
+        for line in (*self.source_lines, f"E   {self.longrepr}"):
+            out.line(line)
+
+
 class _RedactionPlugin:
     """The hooks, which are registered only in a run against a cluster."""
 
@@ -55,9 +106,10 @@ class _RedactionPlugin:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_make_collect_report(self) -> Generator[None, Any, Any]:
-        """Disable pytest's truncation of assertion messages during collection."""
+        """Keep assertion messages whole during collection, and source lines out of its report."""
         with _disable_assertion_truncation(self._config):
-            return (yield)
+            report = yield
+        return _ImportErrorReport.replace(report, self._config) if report.failed else report
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, Any, Any]:

@@ -13,7 +13,7 @@ from rke2_acceptance.records.applylog import evidence
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.declarations import DIGEST_FACT
 from rke2_acceptance.records.applylog.describe import Attestation, format_evidence_lines
-from rke2_acceptance.session.checks import subprocesses
+from rke2_acceptance.session.checks import subprocesses, tracebacks
 from rke2_acceptance.session.marks import IS_NESTED
 from rke2_acceptance.session.order.accepted_gates import find_lasting_acceptance
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict
@@ -57,6 +57,9 @@ def annotate_report(
         if error := attempt.errors.get(report.when):
             reason = subprocesses.hide_in_message(reason, error)
         report.longrepr = (path, (line or 0) + 1, sanitize_output(reason))
+    if attempt.gate.is_user_code and (report.when == "setup" or report.failed):
+        error = next(iter(attempt.errors.values()), None) if report.failed else None
+        tracebacks.remember_traceback(item.config, attempt.key, error)
     if attempt.errors and attempt.gate.is_user_code:
         _drop_output_of_failed_processes(report, attempt)
     vars(report)["rke2_verdict"] = verdict

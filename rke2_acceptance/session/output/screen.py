@@ -45,6 +45,7 @@ from rke2_acceptance.records.report.run_summary import (
     list_worst_records,
 )
 from rke2_acceptance.records.report.standing import compute_standing
+from rke2_acceptance.session.checks import tracebacks
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import INVENTORY_SOURCE, REPORT_ERRORS
 
@@ -396,14 +397,16 @@ class Screen:
             - len(before + after)
         )
         show_all = self._verbose > 0 or self._is_unabridged
-        card_lines = layout.format_cards(summary.cards, show_all=show_all, max_lines=max_lines - 1)
+        cards = tracebacks.add_raising_source(self._config, summary.cards)
+        card_lines = layout.format_cards(cards, show_all=show_all, max_lines=max_lines - 1)
         # Several cards exceed one screen anyway, so the gates that passed keep one line.
         max_rows = max(max_lines - len(card_lines), 1 if summary.cards[1:] else 0)
         is_abridged = worst.records and not self._is_unabridged
         self._row_buffer.flush_rows(
             max_rows if is_abridged else None, format_verdict_counts(run.verdicts.values())
         )
-        self._write([*before, *card_lines, *after])
+        source_lines = list(tracebacks.format_requested_tracebacks(self._config))
+        self._write([*source_lines, *before, *card_lines, *after])
 
     def _format_done_progress(self, summary: run_summary.RunSummary) -> Iterator[str]:
         """Yield the state of the Definition of Done, if the result alone would not convey it."""

@@ -16,6 +16,7 @@ from rke2_acceptance.session.output import parameter_ids
 from rke2_acceptance.session.state import (
     CLUSTER,
     COMMAND_FAILED,
+    EARLY_NOTES,
     INVENTORY_SOURCE,
     RUN,
     SELECTED_ITEMS,
@@ -146,6 +147,9 @@ def start_screen(session: pytest.Session, run: Run, screen: Screen | None = None
         screen = load_function(kind.screen)(config, run)
     screen = config.stash[SCREEN] = screen or screen_class(config, run)
     config.pluginmanager.register(screen, "rke2-screen")
+    early_notes = config.stash.get(EARLY_NOTES, [])
+    run.notes += early_notes
+    early_notes.clear()
     screen.print_header(pytest_report_header(config))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
@@ -26,7 +25,7 @@ from rke2_acceptance.procedures.model.declarations import DeclarationError, Decl
 from rke2_acceptance.procedures.model.run_kinds import find_kind_of_path, list_selected_kinds
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
-from rke2_acceptance.session.checks import with_suite
+from rke2_acceptance.session.checks import user_config, with_suite
 from rke2_acceptance.session.checks.error_messages import format_custom_check_error
 from rke2_acceptance.session.health.settings import selects_health
 from rke2_acceptance.session.helper_modules import rewrite_assertions_in
@@ -88,7 +87,8 @@ def _prepare_collection(config: pytest.Config, directories: list[Path]) -> None:
     if directories:
         with_suite.relax_strict_settings(config)
         # A conftest.py may import its neighbours, and is loaded before any file of tests.
-        sys.path += [str(directory) for directory in directories if str(directory) not in sys.path]
+        user_config.add_import_directories(config, directories)
+        user_config.adopt_settings(config, directories)
         files = (file for directory in directories for file in list_python_files(directory))
         rewrite_assertions_in({*directories, *(file.parent for file in files)})
     if any(path.is_relative_to(parent) for path in _list_paths(config) for parent in directories):

@@ -127,7 +127,7 @@ def test_a_comparison_shows_what_was_observed_and_expected(check, value, headlin
     with pytest.raises(AssertionError) as error:
         check(value)
     finding = format_custom_check_error(error.value, is_gate=True)
-    assert (finding.headline, finding.details[:-1]) == (headline, details)
+    assert (finding.headline, finding.details[:-2]) == (headline, details)
 
 
 GATES = '''

@@ -1,4 +1,4 @@
-name: Git has a new commit, so the self-heal is a full sync
+name: the plain root Application's last sync is older than main, so the self-heal is a full sync
 phase: g
 faults:
   - gitops-manages:

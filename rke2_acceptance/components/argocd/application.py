@@ -92,6 +92,11 @@ class Application:
         return (destination.server or destination.name) in _IN_CLUSTER_DESTINATIONS
 
     @property
+    def is_syncing(self) -> bool:
+        """Return whether a sync is requested or in progress."""
+        return self.sync_requested or (self.operation is not None and self.operation.running)
+
+    @property
     def has_failed_commit(self) -> bool:
         """Return whether the sync of its current commit failed. Argo CD then stops self-healing."""
         sync = self.operation
@@ -274,11 +279,9 @@ def _check_synced_and_healthy(application: Application) -> Iterator[Finding]:
         yield explain_sync(finding, last_sync) if last_sync and not errors else finding
     elif (
         sync.compared_to is not UNSET
-        and (compared_source := sync.compared_to.source) != application.spec.source
+        and sync.compared_to.source.location != application.spec.source.location
     ):
-        source = excerpt(
-            f"{compared_source.repo} {compared_source.path} {compared_source.target_revision}"
-        )
+        source = excerpt(sync.compared_to.source.location)
         yield Finding(f"{application} is Synced to an outdated source", details=[source])
     if health != "Healthy":
         finding = Finding(
@@ -471,7 +474,7 @@ def _check_last_sync(application: Application, cluster: Cluster) -> Iterator[str
                 f"{subject} used {excerpt(observed)}",
                 expected=f"expected {expected}",
                 hint=hint,
-                may_be_effect=source != application.spec.source,
+                may_be_effect=True,
             )
             for field_name, observed, expected in fields
             if observed and not _is_equivalent(field_name, observed, expected)

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
-from rke2_acceptance.cluster.queries.findings import Finding, Findings, format_findings
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Findings, format_findings
+from rke2_acceptance.cluster.queries.gate_warnings import record_warnings
 from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationSpec,
     ApplicationStatus,
@@ -30,16 +31,19 @@ from rke2_acceptance.components.argocd.application import (
     summarize_last_sync,
 )
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER, ArgoCd
-from rke2_acceptance.components.argocd.cli import quote_error
+from rke2_acceptance.components.argocd.children import list_child_warnings
+from rke2_acceptance.components.argocd.cli import format_argocd_hint, quote_error
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from rke2_acceptance.components.argocd.drift_target import (
     DriftTarget,
     TargetSearch,
     require_self_healing,
 )
+from rke2_acceptance.components.argocd.full_sync import heals_with_full_sync
 from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
+from rke2_acceptance.drills.step import build_display_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -49,6 +53,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.queries.kube.argocd import Operation
     from rke2_acceptance.drills.context import DrillContext
 
+_MAX_LOGGED_REASONS = 50
 _LOG_FIELDS = {"host": KUBERNETES}
 _PLACEHOLDER_TARGET = ManagedResource(
     "",
@@ -229,6 +234,8 @@ class DriftDrill:
         baseline = context.or_placeholder(fetch_baseline, before)
         tracker = SelfHealTracker(baseline, config_map, target.resource)
         self._announce_target(target, edit)
+        if context.or_placeholder(lambda: heals_with_full_sync(baseline), placeholder=False):
+            self._announce_full_sync(baseline)
         with context.undo_on_error(partial(self._undo, edit, config_map), "it is not healed"):
             edit.apply(context, config_map)
             check = partial(self._check_healed, edit, tracker, fetch_owner)
@@ -257,9 +264,12 @@ class DriftDrill:
         """Return a ConfigMap of the root Application, or else one of a child Application."""
         search = TargetSearch(self._argocd, root)
         placeholder = DriftTarget(root, _PLACEHOLDER_TARGET, ConfigMap.placeholder())
-        target = self._context.or_placeholder(
-            lambda: search.find_in_root() or search.require_in_children(), placeholder
-        )
+        try:
+            target = self._context.or_placeholder(search.require_target, placeholder)
+        finally:
+            record_warnings(self._record, list_child_warnings(search.children))
+        if search.skipped:
+            self._record("passed over", search.skipped[:_MAX_LOGGED_REASONS])
         if isinstance(self._context, DryRunContext):
             self._plan_child_requests(self._context)
         return target
@@ -282,6 +292,16 @@ class DriftDrill:
             message += f"; {target.usage}"
         self._context.show_line(message)
 
+    def _announce_full_sync(self, application: Application) -> None:
+        """Say that the heal will apply the whole Application, and record that."""
+        message = (
+            f"Git or the source has changed since the last sync of {application}, so the heal "
+            "will be a full sync; the last one ran no hook, but a newer hook cannot be seen"
+        )
+        self._record("full sync", message)
+        display_fields = build_display_fields(message, "NOTE")
+        self._context.log("full sync", state="done", why=message, **_LOG_FIELDS, **display_fields)
+
     def _check_healed(
         self,
         edit: ConfigMapEdit,
@@ -297,10 +317,17 @@ class DriftDrill:
                 f"{len(application.status.history)} after"
             )
             self._record("healed by", summarize_last_sync(application) | {"history": history})
+        cluster = self._context.cluster
+        project = tracker.original_application.spec.project
+        list_windows = format_argocd_hint(cluster, "proj", "windows", "list", project)
+        hint = Diagnose(
+            f"{controller_logs_command(cluster)}\n"
+            f"check the project's sync windows, which can forbid a heal:\n{list_windows}"
+        )
         return tuple(
             Finding(
                 reason,
-                hint=controller_logs_command(self._context.cluster),
+                hint=hint,
                 subjects=[get_controller_subject(tracker.original_application)],
             )
             for reason in findings

@@ -1,15 +1,15 @@
 """Chooses the ConfigMap that the drift drill edits, from the root Application or its children.
 
 A child Application deploys a real workload, so its ConfigMaps qualify only in this cluster's
-platform namespace, and one that no pod uses is preferred.
+platform namespace, and one that no pod uses is preferred. Before that, an Application that would
+restore only the ConfigMap is preferred to one that would be synced as a whole.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from rke2_acceptance.cluster.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.cluster.queries.identities import identify
@@ -22,17 +22,20 @@ from rke2_acceptance.components.argocd.application import (
     get_source_path,
     get_target_namespace,
 )
+from rke2_acceptance.components.argocd.children import Child, iterate_children
 from rke2_acceptance.components.argocd.cli import format_argocd_hint, get_argocd_namespace
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ManagedObjects
+from rke2_acceptance.components.argocd.full_sync import find_full_sync_risk, heals_with_full_sync
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.kube.argocd import IgnoredDifference, ManagedResource
     from rke2_acceptance.components.argocd.argocd import ArgoCd
 
 _MAX_REASONS = 5
+_Candidate: TypeAlias = "tuple[Application, ManagedResource]"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,43 +53,78 @@ class DriftTarget:
 
 
 class TargetSearch:
-    """One search for a ConfigMap, which remembers why it has skipped the others."""
+    """One search for a ConfigMap.
+
+    Attributes:
+        skipped: Why Applications and ConfigMaps were passed over.
+        children: The child Applications that the search has read.
+    """
 
     def __init__(self, argocd: ArgoCd, root: Application) -> None:
         self._argocd = argocd
         self._cluster = argocd.cluster
         self._root = root
-        self._skipped: list[str] = []
+        self._risks: list[str] = []
+        self.skipped: list[str] = []
+        self.children: list[Child] = []
 
-    def find_in_root(self) -> DriftTarget | None:
-        """Return the root Application's first ConfigMap that can be edited, if there is one."""
+    def require_target(self) -> DriftTarget:
+        """Return the ConfigMap that is safest to edit, or raise `InconclusiveError`."""
         root = self._root
-        resources = list_drift_candidates(root, self._cluster)
-        if not resources:
-            self._skipped.append(f"{root} manages no ConfigMap that qualifies")
-        return self._find_editable((root, resource) for resource in resources)
+        in_root = self._find_editable(self._list_candidates(root))
+        if in_root and not heals_with_full_sync(root):
+            return in_root
+        candidates = self._list_candidates_of_children()
+        if in_root:
+            candidates = [item for item in candidates if not heals_with_full_sync(item[0])]
+        if target := self._find_in_children(candidates) or in_root:
+            return target
+        raise InconclusiveError(self._describe_missing_target())
 
-    def require_in_children(self) -> DriftTarget:
-        """Return the child's ConfigMap that is safest to edit, or raise `InconclusiveError`."""
-        namespace = get_target_namespace(self._cluster)
+    def _list_candidates(self, application: Application) -> list[_Candidate]:
+        """Return the Application's ConfigMaps that may be edited, or note why there are none."""
+        resources = list_drift_candidates(application, self._cluster)
+        place = ""
+        if application is not self._root:
+            namespace = get_target_namespace(self._cluster)
+            resources = tuple(item for item in resources if item.namespace == namespace)
+            place = f" in {namespace}"
+        if not resources:
+            self.skipped.append(f"{application} manages no ConfigMap{place} that qualifies")
+        elif risk := _describe_full_sync_risk(application):
+            self._risks.append(f"{application} {risk}")
+            self.skipped.append(f"{application} {risk}")
+            return []
+        return [(application, resource) for resource in resources]
+
+    def _list_candidates_of_children(self) -> list[_Candidate]:
+        """Return the ConfigMaps of the self-healing Applications at any depth below the root."""
+        self.children = list(
+            iterate_children(self._argocd, self._root, lambda child: not self._find_obstacle(child))
+        )
         candidates = []
-        for child in self._iterate_children():
-            resources = list_drift_candidates(child, self._cluster)
-            eligible = [(child, item) for item in resources if item.namespace == namespace]
-            if not eligible:
-                self._skipped.append(f"{child} manages no ConfigMap in {namespace} that qualifies")
-            candidates += eligible
+        for child in self.children:
+            if obstacle := self._find_obstacle(child):
+                self.skipped.append(f"{excerpt(str(child.resource))} {obstacle}")
+            elif child.application:
+                candidates += self._list_candidates(child.application)
+        return candidates
+
+    def _find_in_children(self, candidates: list[_Candidate]) -> DriftTarget | None:
+        """Return the safest of the children's ConfigMaps that can be edited, if there is one."""
         if not candidates:
-            raise InconclusiveError(self._describe_missing_target())
+            return None
+        namespace = get_target_namespace(self._cluster)
         used_names = self._argocd.observer_for(ConfigMapUsage).used_names.refresh(namespace)
 
-        def rank(candidate: tuple[Application, ManagedResource]) -> tuple[bool, bool]:
+        def rank(candidate: _Candidate) -> tuple[bool, ...]:
             child, resource = candidate
-            return resource.name in (used_names or ()), child.status.health.status != "Healthy"
+            is_used = resource.name in (used_names or ())
+            return heals_with_full_sync(child), is_used, child.status.health.status != "Healthy"
 
         target = self._find_editable(sorted(candidates, key=rank))
         if target is None:
-            raise InconclusiveError(self._describe_missing_target())
+            return None
         if used_names is None:
             usage = "its use by pods was not checked, because listing them is forbidden"
         elif target.resource.name in used_names:
@@ -95,40 +133,15 @@ class TargetSearch:
             usage = "no pod uses it"
         return replace(target, usage=usage)
 
-    def _iterate_children(self) -> Iterator[Application]:
-        """Yield the Applications at any depth below the root that are Synced and self-healing."""
-        # An Application may manage itself or its parent.
-        visited = {(self._root.namespace, self._root.name)}
-        pending = deque(self._root.status.resources)
-        while pending:
-            resource = pending.popleft()
-            key = (resource.namespace, resource.name)
-            if (resource.group, resource.kind) != ("argoproj.io", "Application") or key in visited:
-                continue
-            visited.add(key)
-            if child := self._fetch_child(resource):
-                pending += child.status.resources
-                yield child
-
-    def _fetch_child(self, resource: ManagedResource) -> Application | None:
-        """Return the child Application if it would heal an edit, or else note why it would not."""
-        try:
-            child = self._argocd.child_application.refresh(resource.namespace, resource.name)
-        except InconclusiveError as error:
-            self._skipped.append(f"{excerpt(str(resource))} was not checked: {excerpt(str(error))}")
-            return None
-        if child is None:
-            reason = "does not exist"
-        elif not _is_synced_from_git(resource):
-            reason = "is a hook, differs from Git or is due for pruning"
-        elif self._has_stale_status(child):
-            reason = "has not been compared with Git recently"
-        else:
-            reason = get_self_heal_obstacle(child)
-        if reason:
-            self._skipped.append(f"{excerpt(str(resource))} {reason}")
-            return None
-        return child
+    def _find_obstacle(self, child: Child) -> str:
+        """Return why the child Application would not heal an edit, or "" if it would."""
+        if child.application is None:
+            return child.read_problem
+        if not _is_synced_from_git(child.resource):
+            return "is a hook, differs from Git or is due for pruning"
+        if self._has_stale_status(child.application):
+            return "has not been compared with Git recently"
+        return get_self_heal_obstacle(child.application)
 
     def _has_stale_status(self, child: Application) -> bool:
         """Return whether the controller last reconciled the child long before the root."""
@@ -138,9 +151,7 @@ class TargetSearch:
             return False
         return (root_time - child_time).total_seconds() > self._cluster.limits.argocd_self_heal
 
-    def _find_editable(
-        self, candidates: Iterable[tuple[Application, ManagedResource]]
-    ) -> DriftTarget | None:
+    def _find_editable(self, candidates: Iterable[_Candidate]) -> DriftTarget | None:
         """Return the first candidate that exists, is mutable and has data, if there is one."""
         managed_objects = self._argocd.observer_for(ManagedObjects)
         for application, resource in candidates:
@@ -148,11 +159,11 @@ class TargetSearch:
             reason = get_uneditable_reason(config_map)
             if config_map is not None and not reason:
                 return DriftTarget(application, resource, config_map)
-            self._skipped.append(f"{excerpt(str(resource))} {reason}")
+            self.skipped.append(f"{excerpt(str(resource))} {reason}")
         return None
 
     def _describe_missing_target(self) -> Finding:
-        """Return the finding that says what to add to Git."""
+        """Return the finding that says how to get a ConfigMap that can be edited."""
         exclusions = (
             "system namespaces, hooks, and objects that are ignored, not Synced or due for pruning "
             "are excluded"
@@ -161,29 +172,42 @@ class TargetSearch:
             f"add a ConfigMap to Git under {get_source_path(self._cluster)}, with the namespace "
             f"{get_target_namespace(self._cluster)} and one key under `data`; no pod needs it"
         )
-        details = self._skipped[:_MAX_REASONS]
-        if omitted := len(self._skipped) - len(details):
+        if self._risks:
+            advice = (
+                "either ask the Application's owner to sync it at a suitable time, and run this "
+                "drill before the next commit; or add a plain ConfigMap to Git in an Application "
+                f"without hooks, with the namespace {get_target_namespace(self._cluster)} and one "
+                "key under `data`"
+            )
+        reasons = list(dict.fromkeys([*self._risks, *self.skipped]))
+        details = reasons[:_MAX_REASONS]
+        if omitted := len(reasons) - len(details):
             details.append(f"and {omitted} more")
         finding = Finding(
             f"no ConfigMap of {self._root} or its children can be edited",
-            details=[*details, exclusions],
+            details=details if self._risks else [*details, exclusions],
             hint=Fix(advice),
         )
-        return identify(finding, self._skipped)
+        return identify(finding, self.skipped)
+
+
+def _describe_full_sync_risk(application: Application) -> str:
+    """Return the harm that healing an edit could do, worded to follow the Application's name."""
+    risk = "" if application.has_failed_commit else find_full_sync_risk(application)
+    return risk and f"would heal the edit with a full sync, which {risk}"
 
 
 def get_self_heal_obstacle(application: Application) -> str:
     """Return why the Application would not undo an edit in this cluster now, or "" if it would."""
     automated = application.spec.sync_policy.automated
     status = application.status
-    last_sync = application.operation
     obstacles = {
         "deploys to another cluster": not application.is_in_cluster,
         "is being deleted": application.deleting,
         "does not have automated.selfHeal": not (automated.enabled and automated.self_heal),
         "is not Synced": status.sync.status != "Synced",
         "has an error condition": any(item.type.endswith("Error") for item in status.conditions),
-        "is syncing": application.sync_requested or (last_sync and last_sync.running),
+        "is syncing": application.is_syncing,
         "does not heal drift until a sync of its commit succeeds": application.has_failed_commit,
     }
     return next((reason for reason, applies in obstacles.items() if applies), "")
@@ -195,7 +219,9 @@ def require_self_healing(
     """Return the Application if it would still restore the target, or raise `InconclusiveError`."""
     if application is None:
         reason = "does not exist"
-    elif not (reason := get_self_heal_obstacle(application)):
+    elif not (
+        reason := get_self_heal_obstacle(application) or _describe_full_sync_risk(application)
+    ):
         if target.resource in list_drift_candidates(application, cluster):
             return application
         reason = f"would no longer restore {excerpt(str(target.resource))}"

@@ -6,12 +6,14 @@ from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.cluster.queries.requests import HttpResponse
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.components.argocd.argocd import ArgoCd
 from rke2_acceptance.components.argocd.drift import DriftDrill
 from selftests.components.argocd.test_application import CLOCK, ERROR, LAST_SYNC, application, at
 from selftests.components.argocd.test_drift import HEALING, ROW
+from selftests.components.argocd.test_full_sync import HOOK, NEW_COMMIT, UP_TO_DATE
 from selftests.components.world import AT
 from selftests.drills.refusals.test_drift import EDIT, REVERT, ArgoCdHosts, build_config_map
 
@@ -81,7 +83,8 @@ def run_drill(hosts):
         if not hosts.changes:
             lines.append(line)
 
-    DriftDrill(replace(hosts.build_context(), show_line=show_line), Mock()).run(pytest.fail)
+    context = replace(hosts.build_context(), show_line=show_line)
+    DriftDrill(context, context.record_fact).run(pytest.fail)
     return "\n".join(lines)
 
 
@@ -168,7 +171,7 @@ def test_a_forbidden_list_of_pods_is_reported_as_not_checked(hosts):
 
 def test_an_edit_that_the_child_does_not_heal_is_reverted(hosts):
     del hosts.effects[EDIT]
-    with pytest.raises(CheckFailedError, match="still differs"):
+    with pytest.raises(CheckFailedError, match=r"(?s)still differs.*sync windows"):
         run_drill(hosts)
     assert hosts.changes == [EDIT, REVERT]
 
@@ -178,3 +181,50 @@ def test_a_root_whose_commit_failed_to_sync_is_not_edited(hosts):
     with pytest.raises(InconclusiveError, match="until a sync of its commit succeeds"):
         run_drill(hosts)
     assert hosts.changes == []
+
+
+@pytest.mark.parametrize("owner", ["root", "web"])
+def test_no_edit_starts_a_full_sync_with_a_hook(hosts, owner):
+    states = hosts.applications if owner == "root" else hosts.children["web"]
+    before, after = child(UP_TO_DATE, HOOK, name=owner), child(HOOK, NEW_COMMIT, name=owner)
+    states[:] = [after]
+    with pytest.raises(InconclusiveError, match="full sync, which would run the hook") as refusal:
+        run_drill(hosts)
+    assert "owner to sync it" in str(refusal.value)
+    assert "an Application without hooks" in str(refusal.value)
+    hosts.flags.clear()
+    states[:] = [before, after]
+    with pytest.raises(InconclusiveError, match=r"nothing was edited.*full sync"):
+        run_drill(hosts)
+    assert hosts.changes == []
+
+
+def test_a_partial_heal_is_preferred_even_with_a_hook_and_a_used_config_map(hosts):
+    hosts.set_root_resources(SETTINGS, child_row("shop"), child_row("web"))
+    hosts.children["shop"] = [child(NEW_COMMIT, name="shop", resources=[SETTINGS | USED])]
+    hosts.children["web"] = [child(UP_TO_DATE, HOOK)]
+    hosts.pod_spec = {"volumes": [{"configMap": {"name": "settings"}}]}
+    assert "of Application web" in run_drill(hosts)
+    assert "log full sync: done" not in hosts.events
+
+
+def test_among_children_a_partial_heal_is_preferred(hosts):
+    hosts.set_root_resources(child_row("shop"), child_row("web"))
+    hosts.children["shop"] = [child(NEW_COMMIT, name="shop")]
+    hosts.children["web"] = [child(UP_TO_DATE)]
+    assert "of Application web" in run_drill(hosts)
+
+
+def test_the_full_sync_of_a_plain_application_is_announced_before_the_edit(hosts):
+    hosts.children["web"] = [child(UP_TO_DATE, NEW_COMMIT)]
+    run_drill(hosts)
+    assert hosts.events.index("log full sync: done") < hosts.events.index(EDIT)
+
+
+def test_the_drill_records_a_drifted_child_that_it_has_passed_over(hosts):
+    hosts.set_root_resources(child_row("shop"), child_row("web"))
+    hosts.children["shop"] = [child({"status.sync.status": "OutOfSync"}, name="shop")]
+    run_drill(hosts)
+    assert "`Application argocd/shop` is not Synced" in hosts.facts["passed over"]
+    (warning,) = hosts.facts[WARNINGS]
+    assert "`Application argocd/shop` has the sync status OutOfSync" in warning

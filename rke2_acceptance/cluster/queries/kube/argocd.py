@@ -39,6 +39,7 @@ class ManagedResource(Struct, frozen=True):
     message: str = ""
     hook_phase: str = ""
     sync_phase: str = ""
+    hook_type: str = ""
 
     @property
     def has_failed(self) -> bool:
@@ -49,13 +50,23 @@ class ManagedResource(Struct, frozen=True):
         return f"{self.kind} {self.namespace}/{self.name}"
 
 
-class _RepoPath(Struct, frozen=True):
+class _Source(Struct, frozen=True):
     repo: str = field(name="repoURL", default="")
     path: str = ""
-
-
-class _Source(_RepoPath, frozen=True):
     target_revision: str = ""
+    # These are only compared, to learn whether the source has changed since the last sync.
+    chart: Any = None
+    ref: Any = None
+    name: Any = None
+    helm: Any = None
+    kustomize: Any = None
+    directory: Any = None
+    plugin: Any = None
+
+    @property
+    def location(self) -> str:
+        """Return the repository, the path and the target revision."""
+        return f"{self.repo} {self.path} {self.target_revision}"
 
 
 class _Automated(Struct, frozen=True):
@@ -67,6 +78,12 @@ class _Automated(Struct, frozen=True):
 class _SyncPolicy(Struct, frozen=True):
     # `automated: {}` turns it on, and leaving it out means manual sync.
     automated: _Automated = _Automated(enabled=False)
+    sync_options: tuple[str, ...] = ()
+
+    @property
+    def respects_ignored_differences(self) -> bool:
+        """Return whether a sync leaves the fields under `ignoreDifferences` as they are."""
+        return "RespectIgnoreDifferences=true" in self.sync_options
 
 
 class _Destination(Struct, frozen=True):
@@ -101,8 +118,13 @@ class _Initiator(Struct, frozen=True):
     automated: bool = False
 
 
+class _SyncStrategy(Struct, frozen=True):
+    apply: Struct | None = None
+
+
 class _SyncRequest(Struct, frozen=True):
     dry_run: bool = False
+    sync_strategy: _SyncStrategy = _SyncStrategy()
     resources: tuple[ManagedResource, ...] = ()
 
 
@@ -113,9 +135,9 @@ class _OperationRequest(Struct, frozen=True):
 
 class _SyncResult(Struct, frozen=True):
     revision: str = ""
-    source: _RepoPath = _RepoPath()
+    source: _Source = _Source()
     revisions: tuple[str, ...] = ()
-    sources: tuple[_RepoPath, ...] = ()
+    sources: tuple[_Source, ...] = ()
     resources: tuple[ManagedResource, ...] = ()
 
 
@@ -152,6 +174,13 @@ class Operation(Struct, frozen=True):
     def failed(self) -> bool:
         """Return whether the sync ended unsuccessfully."""
         return self.phase in {"Failed", "Error"}
+
+    @property
+    def has_run_all_hooks(self) -> bool:
+        """Return whether it was a successful full sync, whose result lists any hooks."""
+        request = self.order.sync
+        skips_hooks = request.resources or request.sync_strategy.apply is not None
+        return self.phase == "Succeeded" and not (skips_hooks or request.dry_run)
 
     @property
     def resources(self) -> tuple[ManagedResource, ...]:

@@ -31,27 +31,29 @@ _REPO_SERVER_DOWN_ERROR = (
     "Unable to connect to repository: rpc error: code = Unavailable desc = connection error: "
     'desc = "transport: Error while dialing: dial tcp 10.68.0.81:8081: connect: connection refused"'
 )
+_NO_SYNC_WINDOWS = "ID  STATUS  KIND  SCHEDULE  DURATION  APPLICATIONS  NAMESPACES  CLUSTERS"
 _SERVER_LABELS = {"app.kubernetes.io/name": "argocd-server"}
 _REPO_SERVER_LABELS = {"app.kubernetes.io/name": "argocd-repo-server"}
 
 
 async def argocd(call: Invocation) -> int:
-    """Simulate `argocd version`, `argocd login` and `argocd repo list`.
+    """Simulate `argocd version`, `argocd login`, `argocd repo list` and `argocd proj windows`.
 
-    The supported forms are `version [--short|--client]`, `repo list [--refresh hard] [-o json]`
-    and `login [--username NAME]`, which asks for no password.
+    The supported forms are `version [--short|--client]`, `repo list [--refresh hard] [-o json]`,
+    `proj windows list PROJECT` and `login [--username NAME]`, which asks for no password.
     """
     flags = "--short --client --port-forward --insecure"
     value_options = "--port-forward-namespace -o|--output --refresh --username"
     options = call.parse_options(flags, value_options, "unknown flag: {flag}", _FATAL_EXIT_CODE)
     subcommand, state = " ".join(options.positional), call.world.gitops
+    lists_windows = subcommand.startswith("proj windows list ")
     if subcommand == "version":
         if "--short" not in options:
             call.record_unsupported("argocd version in full")
         call.print_lines(f"argocd: {state.client_version}+{_BUILD_COMMIT}")
         if "--client" in options:
             return 0
-    elif subcommand not in {"login", "repo list"}:
+    elif subcommand not in {"login", "repo list"} and not lists_windows:
         raise UsageError(f'Error: unknown command "{subcommand}" for "argocd"', _FATAL_EXIT_CODE)
     store = await _connect_to_server(call, options)
     if isinstance(store, str):
@@ -73,8 +75,9 @@ async def argocd(call: Invocation) -> int:
         if not state.logged_in:
             login.record_refusal(state)
             return _log_fatal(call, _SESSION_EXPIRED_ERROR, rc=_FATAL_EXIT_CODE)
-    if subcommand == "version":
-        call.print_lines(f"argocd-server: {state.server_version}+{_BUILD_COMMIT}")
+    else:
+        server_version = f"argocd-server: {state.server_version}+{_BUILD_COMMIT}"
+        call.print_lines(_NO_SYNC_WINDOWS if lists_windows else server_version)
         return 0
     if "--refresh" in options:
         # Only the gate tests the connection. A check of the login must not create the Secret early.

@@ -88,7 +88,7 @@ def add_child_application(world: World, name: str = "web") -> None:
 @fault("gitops-new-commit", "Git has a new commit, so that the next self-heal is a full sync")
 def inject_gitops_new_commit(world: World) -> None:
     """Make the next self-heal a full sync, which has no `operation.sync.resources`."""
-    world.gitops.has_new_commit = True
+    gitops.push_unrelated_commit(world)
 
 
 @fault("gitops-drift", f"drift is {', '.join(_DRIFT_MODES)}")

@@ -131,9 +131,7 @@ def _get_owner_key(world: World) -> tuple[str, str, str]:
 
 def add_child_application(world: World, name: str) -> None:
     """Make the root Application manage only a child Application, which manages a ConfigMap."""
-    child = _build_application(world)
-    child["metadata"] |= {"name": name, "uid": world.seed.derive_uuid("application", name)}
-    child["spec"]["source"]["path"] = f"kubernetes/apps/{name}"
+    child = _build_child_application(world, name)
     child["status"]["resources"] = [_CONFIGMAP_RESOURCE | {"status": "Synced"}]
     world.objects.put(child)
     row = {
@@ -146,6 +144,43 @@ def add_child_application(world: World, name: str) -> None:
     }
     set_status(world, resources=[row])
     add_tracked_configmap(world)
+
+
+def _build_child_application(world: World, name: str) -> KubeObject:
+    """Build an Application like the root, which has been synced from a directory of its own."""
+    child = _build_application(world)
+    child["metadata"] |= {"name": name, "uid": world.seed.derive_uuid("application", name)}
+    child["spec"]["source"]["path"] = f"kubernetes/apps/{name}"
+    child["status"]["operationState"]["syncResult"]["source"] = dict(child["spec"]["source"])
+    return child
+
+
+def _complete_sketched_applications(world: World) -> None:
+    """Give a source and a first sync to each Synced Application that a scenario has left without.
+
+    Argo CD cannot report an Application as Synced unless it has a source.
+    """
+    for item in world.objects.select("Application", get_argocd_namespace(world.layout)):
+        is_synced = item.get("status", {}).get("sync", {}).get("status") == "Synced"
+        if is_synced and not item.get("spec", {}).keys() & {"source", "sources"}:
+            defaults = _build_child_application(world, item["metadata"]["name"])
+            world.objects.put(apply_merge_patch(defaults, item))
+
+
+def push_unrelated_commit(world: World) -> None:
+    """Move the branch without changing a manifest, so that no Application is synced again."""
+    revision = world.seed.derive_hex("unrelated commit", digits=40)
+    world.gitops.has_new_commit = True
+    world.gitops.newer_revision = revision
+    for item in world.objects.select("Application", get_argocd_namespace(world.layout)):
+        _patch_application(
+            world, get_object_key(item), {"status": {"sync": {"revision": revision}}}
+        )
+
+
+def _get_head_revision(world: World) -> str:
+    """Return the commit that the Applications' branch points to."""
+    return world.gitops.newer_revision or build_infrastructure_history(world.layout).commits[-1]
 
 
 def add_tracked_configmap(world: World) -> None:
@@ -180,6 +215,7 @@ def _set_sync_status(world: World, status: str) -> None:
 
 def start_drift_detection(world: World) -> None:
     """Start watching the tracked ConfigMap for differences from Git."""
+    _complete_sketched_applications(world)
     world.objects.watch(partial(_on_object_changed, world))
     # A scenario may have changed the ConfigMap's data before the controller began to watch it.
     # Fields that Git does not set, such as `immutable`, are no drift to Argo CD.
@@ -322,20 +358,23 @@ def _build_application(world: World) -> KubeObject:
             "operationState": _build_operation_state(world, is_self_heal=False),
             "reconciledAt": format_timestamp(created_at),
             "sourceType": "Directory",
-            "sync": revision | {"status": "Synced"},
+            "sync": {"revision": _get_head_revision(world), "status": "Synced"},
         },
     }
 
 
 def _build_operation_state(world: World, *, is_self_heal: bool) -> KubeObject:
     """Return the `operationState` of a successful self-heal, or of the initial sync."""
-    now, revision = (
-        get_pod_time(world, _CONTROLLER_POD),
-        build_infrastructure_history(world.layout).commits[-1],
-    )
+    now = get_pod_time(world, _CONTROLLER_POD)
+    revision = build_infrastructure_history(world.layout).commits[-1]
+    source = _APPLICATION_SOURCE
+    if is_self_heal:
+        owner = world.objects.peek(*_get_owner_key(world)) or {}
+        revision = _get_head_revision(world)
+        source = owner.get("spec", {}).get("source", source)
     now -= timedelta(minutes=0 if is_self_heal else 5)
     sync: KubeObject = {"prune": True, "revision": revision}
-    result: KubeObject = {"revision": revision, "source": dict(_APPLICATION_SOURCE)}
+    result: KubeObject = {"revision": revision, "source": copy_json(source)}
     result["resources"] = [_CONFIGMAP_SYNC_RESULT if is_self_heal else _NAMESPACE_SYNC_RESULT]
     if is_self_heal and not world.gitops.has_new_commit:
         sync["resources"] = [

@@ -46,3 +46,5 @@ class ArgoCdState:
     records_sync: bool = True
     # Whether Git has changed since the last sync, which makes a self-heal a full sync.
     has_new_commit: bool = False
+    # The head of the branch, if it is newer than the commit of the first sync.
+    newer_revision: str = ""

@@ -1,0 +1,69 @@
+"""Tests of the warnings about the Applications below the root (G.6 and G.9)."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.argocd.children import iterate_children, list_child_warnings
+from selftests.components.argocd.test_application import ERROR, LAST_SYNC, application
+
+DEGRADED = {"status.health.status": "Degraded"}
+NOT_APPLIED = {"status.sync.status": "OutOfSync", "status.health.status": "Missing"}
+SYNCING = {f"{LAST_SYNC}.phase": "Running"}
+
+
+def parent_of(name):
+    row = {"group": "argoproj.io", "kind": "Application", "namespace": "argocd", "name": name}
+    return {"status.resources": [row]}
+
+
+def list_warnings(**children):
+    def read(_namespace, name):
+        if isinstance(children[name], Exception):
+            raise children[name]
+        return children[name]
+
+    argocd = Mock(child_application=Mock(refresh=read))
+    return list_child_warnings(iterate_children(argocd, application(parent_of("web"))))
+
+
+@pytest.mark.parametrize(
+    ("web", "problem"),
+    [
+        (application(DEGRADED), "has the health Degraded"),
+        (application(DEGRADED, SYNCING), "has the health Degraded"),
+        (application(NOT_APPLIED), "has the health Missing and has the sync status OutOfSync"),
+        (application(NOT_APPLIED, SYNCING, {f"{LAST_SYNC}.retryCount": 2}), "OutOfSync"),
+        (application(ERROR), "has a `ComparisonError`"),
+        (application({f"{LAST_SYNC}.phase": "Failed"}), "failed its last sync"),
+        (None, "does not exist"),
+        (InconclusiveError("forbidden"), "was not checked: `forbidden`"),
+    ],
+)
+def test_a_faulty_child_gets_one_warning(web, problem):
+    (warning,) = list_warnings(web=web)
+    assert "Application argocd/web" in warning.observed
+    assert problem in warning.observed
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        NOT_APPLIED | SYNCING,
+        {"status.health.status": "Progressing"},
+        {"status.health.status": "Suspended"},
+        {"status": {}},
+    ],
+)
+def test_a_healthy_or_starting_child_gets_no_warning(changes):
+    assert list_warnings(web=application(changes)) == []
+
+
+def test_a_grandchild_is_checked_unless_it_is_in_another_cluster():
+    shop = application(DEGRADED, parent_of("web"))
+    (warning,) = list_warnings(web=application(parent_of("shop")), shop=shop)
+    assert "argocd/shop" in warning
+    remote = application(parent_of("shop"), {"spec.destination": {"name": "staging"}})
+    assert list_warnings(web=remote, shop=shop) == []

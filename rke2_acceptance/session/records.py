@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from rke2_acceptance.cluster.inventory.access import Reason, ReasonCode
 from rke2_acceptance.cluster.inventory.health_checks import find_check
+from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM
 from rke2_acceptance.cluster.queries.finding_codes import FindingCode
 from rke2_acceptance.cluster.queries.findings import (
     Finding,
@@ -62,6 +63,9 @@ def _build_gate_record(
         # A built-in gate's sentence describes a pass, and may be recorded before its last check.
         facts = {name: value for name, value in facts.items() if name != "observed"}
     title = attempt.gate.title
+    if verdict is Verdict.PASS and NARROWER_CLAIM in facts and not attempt.gate.is_user_code:
+        summary = summary.replace(title, facts[NARROWER_CLAIM], 1)
+        title = facts[NARROWER_CLAIM]
     if cluster.is_api_only:
         facts = facts | {API_ONLY_FIELD: True}
     reasons: dict[str, Any] = dict(dict_or_empty(facts.get(LEFT_OUT)))

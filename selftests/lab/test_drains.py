@@ -105,7 +105,7 @@ async def test_a_drain_times_out_if_an_evicted_pod_stays(lab):
     result = await lab.kubectl(CP, f"{DRAIN} --timeout=200ms")
     assert result.rc == 1
     assert 'error when waiting for pod "hubble-relay' in result.err
-    assert "global timeout reached: 0.2s" in result.err
+    assert "to terminate: context deadline exceeded" in result.err
     assert any(name.startswith("hubble-relay") for name in evictable_pods(lab, NODE))
 
 

@@ -22,6 +22,7 @@ EXPECTED_SUMMARIES = {
     "budget-forbids-the-drain": "PodDisruptionBudget default/web-stays allows 0 disruptions",
     "evicted-pod-stays": "did not leave rke-platform01 (1 of 1 terminating)",
     "label-lost-by-the-reboot": "has no label wetopi.io/role, expected wetopi.io/role=platform",
+    "reboot-is-inhibited": "Operation denied due to active block inhibitor",
     "reboot-never-happens": "rke-platform02 was not rebooted: its boot id is still",
 }
 

@@ -29,6 +29,7 @@ from rke2_acceptance.components.argocd.argocd import (
     APPLICATION_CONTROLLER,
     ARGOCD_SERVER,
 )
+from rke2_acceptance.components.argocd.children import iterate_children, list_child_warnings
 from rke2_acceptance.components.argocd.cli import (
     check_argocd_versions,
     summarize_argocd_versions,
@@ -233,6 +234,7 @@ def test_the_root_application_is_synced_healthy_and_as_reviewed(
         description,
     )
     if application := argocd.application():
+        record_warnings(record, list_child_warnings(iterate_children(argocd, application)))
         summary = summarize_application(application)
         record("application", summary)
         record(

@@ -44,6 +44,8 @@ receive their results, which lets the checks of one `require` share their round 
 
 VALUES: Final = "values"
 """The key in a check's `facts` that holds its measurements."""
+NARROWER_CLAIM: Final = "narrower claim"
+"""The fact that replaces the title of a built-in gate that has passed without testing all of it."""
 WARNINGS: Final = "remarks"
 """The key in a check's `facts` that holds the messages of its warnings."""
 _MAX_SUBJECT_LENGTH: Final = 320

@@ -113,6 +113,13 @@ class Mount:
     target: str
     kind: str
 
+    @property
+    def is_ceph(self) -> bool:
+        """Return whether it is on an RBD image or is CephFS."""
+        return (
+            bool(_VOLUME_DEVICE_PATTERN.match(self.source)) or self.kind in _CEPH_FILESYSTEM_TYPES
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class NodeMounts:
@@ -158,9 +165,7 @@ def check_no_volumes_mounted(node_mounts: NodeMounts) -> Findings:
     volumes = [
         excerpt(f"{mount.source} on {mount.target}")
         for mount in node_mounts.mounts
-        if _VOLUME_DEVICE_PATTERN.match(mount.source)
-        or _VOLUME_MOUNT_POINT_PATTERN.search(mount.target)
-        or mount.kind in _CEPH_FILESYSTEM_TYPES
+        if mount.is_ceph or _VOLUME_MOUNT_POINT_PATTERN.search(mount.target)
     ]
     observed = (
         f"refusing to run rke2-killall.sh on a node with {format_count(len(volumes), 'volume')} "

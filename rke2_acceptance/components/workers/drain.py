@@ -33,12 +33,13 @@ from rke2_acceptance.drills.units import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.kube.model import OwnerReference
     from rke2_acceptance.cluster.queries.kube.pods import Pod
     from rke2_acceptance.cluster.queries.kube.workloads import Budget
+    from rke2_acceptance.cluster.queries.requests import HostCommand, Request, Result
 
 _MAX_LISTED_PODS: Final = 3
 _MAX_TEXT_LENGTH: Final = 160
@@ -50,7 +51,10 @@ _BLOCKED_BY_BUDGET_PATTERN = re.compile(
     r"|This pod has more than one PodDisruptionBudget)"
 )
 _EVICTION_REFUSED_PATTERN = re.compile(r"\bcannot delete (?:[\w-]+ )*Pods\b.*: .+", re.IGNORECASE)
-_TIMED_OUT_PATTERN = re.compile(r"global timeout reached|drain did not complete within")
+# kubectl reports the first while it evicts a pod, and the second while it waits for one to end.
+_TIMED_OUT_PATTERN = re.compile(
+    r"global timeout reached|to terminate: context deadline exceeded|drain did not complete within"
+)
 # These lines report progress or repeat earlier output, so they do not explain a failure.
 _PROGRESS_LINE_PATTERN = re.compile(
     r"\(will retry after|^There are pending|^(?:pod|node)/|^ \S|^evicting |^W"
@@ -162,16 +166,16 @@ class _InferredWorkload(Workload, frozen=True):
 
 
 def infer_other_controllers(pods: Iterable[Pod]) -> tuple[Workload, ...]:
-    """Return the controllers outside the `apps` API, each wanting as many pods as it has now.
+    """Return the operators' resources that own pods, each wanting as many pods as it has now.
 
     Custom resources state their replicas in no common way, so their pods are counted by the UID of
-    the owner.
+    the owner. A pod that is terminating counts as a replica that is not ready.
     """
     owners: dict[str, OwnerReference] = {}
     replicas: dict[str, list[Pod]] = {}
     for pod in list_evictable_pods(pods):
         owner = pod.controller
-        if owner and not (_is_stock_workload(owner) or pod.deleting or _is_task(pod)):
+        if owner and _may_replace_pods(owner) and not is_task(pod):
             owners[owner.uid] = owner
             replicas.setdefault(owner.uid, []).append(pod)
     return tuple(_infer_workload(owner, replicas[uid]) for uid, owner in owners.items())
@@ -188,13 +192,15 @@ def _infer_workload(owner: OwnerReference, replicas: Sequence[Pod]) -> Workload:
     return convert(fields, _InferredWorkload)
 
 
-def _is_stock_workload(owner: OwnerReference) -> bool:
-    """Return whether the owner is one of Kubernetes' own, whose replicas can be read."""
-    is_custom_resource = "." in owner.api_version
-    return owner.kind in {"Deployment", "ReplicaSet", "StatefulSet"} and not is_custom_resource
+def _may_replace_pods(owner: OwnerReference) -> bool:
+    """Return whether the owner is a controller outside the `apps` API.
+
+    Other built-in objects, such as a ConfigMap, can own a pod but never recreate it.
+    """
+    return "." in owner.api_version or owner.kind == "ReplicationController"
 
 
-def _is_task(pod: Pod) -> bool:
+def is_task(pod: Pod) -> bool:
     """Return whether the pod runs to completion, so that its owner need not replace it."""
     is_job = pod.controller is not None and pod.controller.kind == "Job"
     return is_job or pod.restart_policy != "Always"
@@ -220,6 +226,18 @@ def list_waiting_replicas(
     waiting = list(filter(_is_excluded_by_own_rules, pods))
     return tuple(
         pod for controller in affected for pod in _list_replicas(controller, controllers, waiting)
+    )
+
+
+def has_rescheduled_pods(
+    evicted_pods: Sequence[Pod], controllers: Sequence[Workload], waiting_pods: Sequence[Pod]
+) -> bool:
+    """Return whether a drain that has passed needed a replacement on another node at all."""
+    affected, _ = _find_pod_controllers(evicted_pods, controllers)
+    return any(
+        len(_list_replicas(controller, controllers, evicted_pods))
+        > len(_list_replicas(controller, controllers, waiting_pods))
+        for controller in affected
     )
 
 
@@ -315,7 +333,7 @@ def _find_pod_controllers(
         # The pods that a connectivity test leaves behind serve nobody, and are tied to each other.
         if pod.namespace.startswith(CILIUM_TEST_NAMESPACE_PREFIX):
             continue
-        if _is_task(pod):
+        if is_task(pod):
             unknown.append(_describe_irreplaceable_pod(pod, owner))
             continue
         parent = by_uid[owner.uid].controller if owner.uid in by_uid else None
@@ -357,18 +375,28 @@ class Drains(Observer):
     @query
     def for_unit(self, node: Node, unit_name: str) -> Query[DrainRun]:
         """Return the state and output of the drain in the unit, named without its suffix."""
-        unit, show = (
-            f"{unit_name}.service",
-            build_transient_unit_request(self.cluster, node.name, unit_name),
-        )
-        log = self.command_on(node.name, f"sudo -n journalctl -u {unit} -o json --all --no-pager")
+        show = build_transient_unit_request(self.cluster, node.name, unit_name)
+        log = build_unit_output_request(self, node, unit_name)
         results = yield by_request([show, log])
-        entries = read_journal(results, log, unit)
-        texts = [
-            entry.text or "(a line too long to be shown)" for entry in entries if entry.is_from_unit
-        ]
-        lines = [line for text in texts for line in text.splitlines() if line.strip()]
-        return DrainRun(node.name, read_transient_unit(results, show, unit_name), tuple(lines))
+        lines = read_unit_output(results, log, unit_name)
+        return DrainRun(node.name, read_transient_unit(results, show, unit_name), lines)
+
+
+def build_unit_output_request(observer: Observer, node: Node, unit_name: str) -> HostCommand:
+    """Return the command that reads the journal of a step's unit, named without its suffix."""
+    command = f"sudo -n journalctl -u {unit_name}.service -o json --all --no-pager"
+    return observer.command_on(node.name, command)
+
+
+def read_unit_output(
+    results: Mapping[Request, Result], request: HostCommand, unit_name: str
+) -> tuple[str, ...]:
+    """Return the lines that a step's command has printed, without systemd's own messages."""
+    entries = read_journal(results, request, f"{unit_name}.service")
+    texts = [
+        entry.text or "(a line too long to be shown)" for entry in entries if entry.is_from_unit
+    ]
+    return tuple(line for text in texts for line in text.splitlines() if line.strip())
 
 
 def check_drain_succeeded(

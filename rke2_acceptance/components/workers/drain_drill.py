@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from rke2_acceptance.cluster.inventory.drill_targets import find_drain_refusal, list_workload_nodes
 from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.cluster.queries.commands import UNIT_KUBECTL
+from rke2_acceptance.cluster.queries.context import NARROWER_CLAIM
 from rke2_acceptance.cluster.queries.findings import (
     Diagnose,
     Finding,
@@ -36,6 +37,7 @@ from rke2_acceptance.components.workers.drain import (
     check_replicas_returned,
     describe_pods_with_emptydir,
     format_pod_names,
+    has_rescheduled_pods,
     infer_other_controllers,
     list_evictable_pods,
     list_waiting_replicas,
@@ -138,10 +140,6 @@ class WorkerDrain(WorkerDrill):
         context.log(
             "pods to be evicted", host=target.name, state="ready", pods=pods, emptydir=emptydir_pods
         )
-        if not pods:
-            context.add_note(
-                f"{context.gate}: {target.name} has no pods to evict, so the drain is trivial"
-            )
         self.messages = DrillMessages(
             ready=f"pods to evict from {target.name}: {len(pods)}",
             undone=f"{target.name} is schedulable again, every node is healthy",
@@ -271,7 +269,10 @@ class WorkerDrain(WorkerDrill):
                 "every workload is available; placement rules allow no other node for "
                 f"{format_pod_names(self._waiting_replicas)}"
             )
-        context.show_line(message)
+        if context.or_placeholder(self._has_tested_rescheduling, placeholder=True):
+            context.show_line(message)
+        else:
+            self._report_rescheduling_untested()
         if cordon_findings := check_node_cordoned(self.nodes.node_object(node), node):
             raise InconclusiveError(
                 format_findings(
@@ -279,6 +280,27 @@ class WorkerDrain(WorkerDrill):
                 )
             )
         return ()
+
+    def _has_tested_rescheduling(self) -> bool:
+        """Return whether an evicted pod had to be replaced on another node."""
+        controllers = self._list_controllers()
+        return has_rescheduled_pods(self.pods_to_evict, controllers, self._waiting_replicas)
+
+    def _report_rescheduling_untested(self) -> None:
+        """Keep the verdict from claiming that pods came back on other nodes."""
+        name = self.target.name
+        if self._waiting_replicas:
+            waiting = format_pod_names(self._waiting_replicas)
+            reason = f"placement rules allow no other node for {waiting}"
+        elif self.pods_to_evict:
+            reason = f"no pod that left {name} had to be replaced"
+        else:
+            reason = f"{name} had no pods to evict"
+        message = self.messages.survived = f"rescheduling was not tested, because {reason}"
+        self.record(
+            NARROWER_CLAIM, f"{name} is drained and uncordoned; rescheduling was not tested"
+        )
+        self.context.add_note(f"{self.context.gate}: {message}")
 
     def _check_rescheduled(self) -> Findings:
         """Return findings for missing replicas, and remember those that wait for the uncordon."""

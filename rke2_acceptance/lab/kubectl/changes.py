@@ -369,6 +369,7 @@ async def _evict_and_wait(session: KubectlSession, pod: KubeObject, timeout: flo
         {"deleteOptions": _build_grace_period_options(session.options.get("--grace-period"))}
     ).encode()
     error_prefix = f'error when evicting pods/"{name}" -n "{namespace}"'
+    timeout_error = f"{error_prefix}: global timeout reached: {format_go_duration(timeout)}"
     try:
         async with asyncio.timeout(timeout or None):
             while True:
@@ -388,11 +389,12 @@ async def _evict_and_wait(session: KubectlSession, pod: KubeObject, timeout: flo
                     if response.status == 404
                     else f"{error_prefix}: {response.json_body['message']}"
                 )
-            error_prefix = (
-                f'error when waiting for pod "{name}" in namespace "{namespace}" to terminate'
+            timeout_error = (
+                f'error when waiting for pod "{name}" in namespace "{namespace}" to terminate: '
+                "context deadline exceeded"
             )
             await session.wait_until(pod)
     except TimeoutError:
-        return f"{error_prefix}: global timeout reached: {format_go_duration(timeout)}"
+        return timeout_error
     call.print_lines(f"pod/{name} evicted")
     return ""

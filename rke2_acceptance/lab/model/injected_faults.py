@@ -65,6 +65,8 @@ class RebootOutcome(StrEnum):
 
     # The reboot command exits with status 0, but the node does not reboot.
     IGNORED = "ignored"
+    # An inhibitor lock, such as that of a running apt, makes the reboot command fail.
+    INHIBITED = "inhibited"
     # The node never becomes reachable again.
     NEVER_RETURNS = "gone"
     NOT_READY = "not-ready"

@@ -36,7 +36,7 @@ from rke2_acceptance.components.workers.worker_drill import (
     check_node_schedulable,
 )
 from rke2_acceptance.drills.units import TransientUnit
-from selftests.components.captured import find_captures
+from selftests.components.captured import CAPTURES, find_captures
 from selftests.components.texts import items, node_object, pod_object
 from selftests.components.world import wetopi
 
@@ -258,6 +258,18 @@ def test_pod_and_budget_of_a_drain_that_hung_are_named():
     )
     assert "exited with status 1" in summary
     assert "global timeout reached: 8s" in summary
+
+
+def test_a_pod_that_is_still_terminating_at_the_timeout_fails_the_drain():
+    output = (CAPTURES / "kubectl-drain-times-out.out").read_text()
+    stuck = pod("web-1", deleting=True)
+    blocker, summary = check_drain_succeeded(run(output), NODE, [stuck], [])
+    assert blocker.startswith("default/web-1 did not leave rke-platform01 (1 of 1 terminating)")
+    assert "to terminate: context deadline exceeded" in summary
+    # The same words after a request mean that the API did not answer.
+    unanswered = output.replace("to terminate:", 'to terminate: Get "https://127.0.0.1:6443":')
+    with pytest.raises(InconclusiveError, match="not because of a pod"):
+        check_drain_succeeded(run(unanswered), NODE, [stuck], [])
 
 
 def test_timed_out_drain_is_explained_from_its_output():

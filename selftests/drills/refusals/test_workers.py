@@ -38,6 +38,7 @@ WHOLE_DRAIN = ["arm", DRAIN, UNCORDON, "disarm"]
 DRAIN_UNIT = ("rke-cp01", FIRST_STEP_UNIT)
 REBOOT = "systemctl reboot"
 NEW_BOOT_ID = BOOT_ID.replace("1", "9")
+ROOT_MOUNT = "/dev/sda1 / ext4 rw 0 0\n"
 RESERVED = {"key": "reserved", "effect": "NoSchedule"}
 
 
@@ -63,6 +64,7 @@ class Workers(ClusterHosts):
             "policy/v1/poddisruptionbudgets",
         ):
             self.set_list(f"/apis/{path}", [])
+        self.say(REBOOTED, "cat /proc/mounts", Reply(ROOT_MOUNT))
         self.effects[DRAIN] = self.drain
         self.effects[UNCORDON] = lambda: self.nodes[DRAINED].update(spec={})
         self.effects[REBOOT] = self.reboot

@@ -38,7 +38,11 @@ def reboot_host(call: Invocation) -> int:
         )
         call.print_error("Call to Reboot failed: Interactive authentication required.")
         return 1
-    if world.faults.reboot_outcomes.get(host.name) is not RebootOutcome.IGNORED:
+    outcome = world.faults.reboot_outcomes.get(host.name)
+    if outcome is RebootOutcome.INHIBITED:
+        call.print_error("Call to Reboot failed: Operation denied due to active block inhibitor")
+        return 1
+    if outcome is not RebootOutcome.IGNORED:
         schedule_reboot(world, host)
     return 0
 

@@ -84,6 +84,10 @@ async def systemctl(call: Invocation) -> int:
         return await _change_units(call, verb, names, options)
     if verb == "list-units":
         _print_unit_list(call, arguments or ["*"], options)
+    elif verb == "is-system-running":
+        is_degraded = any(unit.active == "failed" for unit in call.host.units.values())
+        call.print_lines("degraded" if is_degraded else "running")
+        return int(is_degraded)
     elif verb == "show":
         call.write("\n".join(_format_properties(call, unit, options) for unit in units))
     elif verb in ("is-active", "is-failed", "is-enabled"):

@@ -38,9 +38,11 @@ list_data_mounts() (
     DB=$DATA_DIR/server/db
     set -- "$DATA_DIR" "$DATA_DIR/agent" "$DATA_DIR/server" "$DB" "$DB/etcd" "$DB/etcd/member/wal" \
         "$DB/snapshots" "${SNAPSHOT_DIR:-/nonexistent}"
-    # Status 1 means that one of the directories does not exist.
-    RESOLVED=$(timeout -k 1 10 readlink -f "$@" 2>/dev/null)
-    [ $? -le 1 ] || exit 1
+    # Status 1 means that a directory does not exist. The readlink of Ubuntu 26.04 would stop at
+    # the first such argument, so each gets a call of its own.
+    RESOLVED=$(timeout -k 1 10 sh -c \
+        'for DIRECTORY; do readlink -f "$DIRECTORY" || [ $? = 1 ] || exit 2; done' \
+        sh "$@" 2>/dev/null) || exit 1
     ALL_MOUNTS=$(list_mount_points) || exit 1
     # A space before each path lets a fixed string match only at its beginning.
     DIRECTORIES=$(print_lines "$@" "$RESOLVED" | grep "^/." |

@@ -426,7 +426,7 @@ def _list_inconclusive_reasons(heartbeats: Iterable[Heartbeat], limits: Limits) 
                 observed,
                 identity=[f"the clock of {heartbeat.name} is behind its Lease"],
                 where=heartbeat.name,
-                hint=Diagnose(f"on {heartbeat.name}: chronyc tracking"),
+                hint=Diagnose(f"on {heartbeat.name}: timedatectl"),
             )
 
 

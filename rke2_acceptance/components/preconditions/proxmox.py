@@ -339,7 +339,7 @@ def _check_taken_before_start(
         )
         expected = f"the limit is {limits.clock_skew:g} s"
         raise InconclusiveError(
-            Finding(message, expected=expected, hint=Diagnose("on both: chronyc tracking"))
+            Finding(message, expected=expected, hint=Diagnose("on both: timedatectl"))
         )
     start = f"rke2-server had started on {server_start.node} by {_format_time(first)}"
     details = [f"{vm} took it at {_format_time(taken)}", start]

@@ -94,7 +94,7 @@ def _check_host(
     if (skew := parse_skew(clock)) is None:
         yield Finding("its clock cannot be read", hint=Diagnose(f"on {name}: {CLOCK_COMMAND}"))
     elif skew.exceeds(allowed := cluster.limits.clock_skew):
-        hint: str = Diagnose(f"here and on {name}: chronyc tracking")
+        hint: str = Diagnose(f"here and on {name}: timedatectl")
         yield Finding(f"its clock is off by more than {allowed:g} s", hint=hint)
     if isinstance(sudo, NoResponse):
         yield sudo.reason

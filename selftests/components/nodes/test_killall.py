@@ -1,6 +1,7 @@
 """Runs the precondition for killall with real shells, a mount table in a file and a fake script."""
 
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -85,6 +86,18 @@ def test_a_link_leads_to_the_mount_of_the_database(host):
     (host.data / "server/db").symlink_to(disk)
     host.mount(disk)
     assert host.run("list_endangered_mounts", OLD) == (0, "")
+    assert host.run("list_endangered_mounts", f"do_unmount '{host.root}'") == (0, f"{disk}\n")
+
+
+def test_a_link_is_followed_by_a_readlink_that_stops_at_a_missing_directory(host):
+    # This is how the Rust coreutils behave.
+    readlink = shutil.which("readlink")
+    host.add_program("readlink", f'shift; for path; do {readlink} -f "$path" || exit 1; done')
+    shutil.rmtree(host.data / "server/db/etcd")
+    disk = host.root / "disk"
+    disk.mkdir()
+    (host.data / "server/db/snapshots").symlink_to(disk)
+    host.mount(disk)
     assert host.run("list_endangered_mounts", f"do_unmount '{host.root}'") == (0, f"{disk}\n")
 
 

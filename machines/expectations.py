@@ -271,6 +271,14 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
             expects_healthy_lab=True,
         ),
     ),
+    "pod-never-terminates": (
+        Expectation(
+            "w-1",
+            (*select_gates("W-1"), AUTHORIZE_OPTION),
+            {"W-1": FAIL},
+            expected_texts=("machines-lab/stuck-", "did not leave rke-platform01"),
+        ),
+    ),
     "agent-stopped": (
         Expectation(
             "d2", select_gates("D2.nodes"), {"D2.nodes": FAIL}, expected_texts=("rke-platform03",)

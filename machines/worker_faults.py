@@ -16,6 +16,10 @@ _NODE_TO_UNTAINT: Final = topology.CONTROL_PLANES[1].name
 _NODE_TO_UNLABEL: Final = topology.WORKERS[1].name
 _LABEL_KEY: Final = topology.WORKER_LABEL.partition("=")[0]
 _FORBID_EVICTION_PATCH: Final = json.dumps({"spec": {"minAvailable": "100%"}})
+_LAB_NAMESPACE: Final = "--namespace=machines-lab"
+_STUCK_PODS: Final = ("pods", "--selector=app=stuck")
+NEVER_TERMINATES_ANNOTATION: Final = "machines-lab/never-terminates"
+"""kwok does not finish the deletion of a pod that has this annotation."""
 _ALL_NODES: Final = tuple(Container(machine) for machine in topology.NODES)
 
 
@@ -78,13 +82,30 @@ def _start_coredns(_: str) -> None:
 def _forbid_eviction() -> None:
     """Patch the sample workload's PodDisruptionBudget so that no pod can be evicted."""
     workers.spread_workload()
-    budget = ("--namespace=machines-lab", "patch", "poddisruptionbudget", "shop")
+    budget = (_LAB_NAMESPACE, "patch", "poddisruptionbudget", "shop")
     cluster.kubectl(*budget, "--type=merge", f"--patch={_FORBID_EVICTION_PATCH}")
 
 
 def _allow_eviction(_: str) -> None:
     """Reapply the sample workload's manifest, which restores its PodDisruptionBudget."""
     workers.apply_manifest("workload")
+
+
+def _add_stuck_pod() -> None:
+    """Start a pod on the first worker that stays Terminating once it is evicted."""
+    workers.apply_manifest("stuck")
+    rollout = ("rollout", "status", "deployment/stuck", f"--timeout={_SETTLE_TIMEOUT_SECONDS:g}s")
+    cluster.kubectl(_LAB_NAMESPACE, *rollout, timeout=2 * _SETTLE_TIMEOUT_SECONDS)
+    # The template has no annotation, so that the pod's replacement can be deleted as usual.
+    annotation = f"{NEVER_TERMINATES_ANNOTATION}=true"
+    cluster.kubectl(_LAB_NAMESPACE, "annotate", *_STUCK_PODS, annotation, "--overwrite")
+
+
+def _remove_stuck_pod(_: str) -> None:
+    """Delete the workload, and force the deletion of its pod."""
+    cluster.kubectl(_LAB_NAMESPACE, "delete", "deployment/stuck", "--ignore-not-found")
+    force = ("--force", "--grace-period=0", "--ignore-not-found")
+    cluster.kubectl(_LAB_NAMESPACE, "delete", *_STUCK_PODS, *force)
 
 
 def _mask_reboot_target() -> None:
@@ -131,6 +152,13 @@ FAULTS: Final = (
         "a disruption budget forbids every eviction from rke-platform01",
         _forbid_eviction,
         _allow_eviction,
+        phase=topology.Phase.D,
+    ),
+    Fault(
+        "pod-never-terminates",
+        "a pod on rke-platform01 stays Terminating after its eviction",
+        _add_stuck_pod,
+        _remove_stuck_pod,
         phase=topology.Phase.D,
     ),
     Fault(

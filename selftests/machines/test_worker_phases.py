@@ -26,6 +26,7 @@ from machines import inventory as lab_inventory
 from machines.dirs import PROJECT_ROOT
 from machines.errors import LabError
 from machines.pki import CertificatePair
+from machines.worker_faults import NEVER_TERMINATES_ANNOTATION
 from rke2_acceptance.cluster.inventory import loader as inventory_file
 from rke2_acceptance.common.findings.verdicts import Verdict
 from rke2_acceptance.components.pods import system_components
@@ -44,6 +45,17 @@ def _objects(name):
     values = {"dns": "10.68.0.10", "coredns": "1.13.1", "cilium": "1.20.1"}
     text = Template((_MANIFESTS / f"{name}.yaml").read_text()).substitute(values)
     return list(yaml.safe_load_all(text))
+
+
+def test_the_stuck_pod_is_on_the_drained_worker_and_kwok_leaves_it():
+    (deployment,) = _objects("stuck")
+    selector = deployment["spec"]["template"]["spec"]["nodeSelector"]
+    assert selector == {"kubernetes.io/hostname": topology.WORKERS[0].name}
+    stages = yaml.safe_load_all((PROJECT_ROOT / "machines/guest/files/kwok.yaml").read_text())
+    (deletion,) = [stage for stage in stages if stage["metadata"]["name"] == "pod-delete"]
+    key = f'.metadata.annotations["{NEVER_TERMINATES_ANNOTATION}"]'
+    conditions = deletion["spec"]["selector"]["matchExpressions"]
+    assert {"key": key, "operator": "DoesNotExist"} in conditions
 
 
 @pytest.mark.parametrize(

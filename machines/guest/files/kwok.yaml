@@ -134,6 +134,7 @@ spec:
   selector:
     matchExpressions:
       - {key: '.metadata.deletionTimestamp', operator: Exists}
+      - {key: '.metadata.annotations["machines-lab/never-terminates"]', operator: DoesNotExist}
   next:
     finalizers: {empty: true}
     delete: true

@@ -41,7 +41,7 @@ list_data_mounts() (
     # Status 1 means that a directory does not exist. The readlink of Ubuntu 26.04 would stop at
     # the first such argument, so each gets a call of its own.
     RESOLVED=$(timeout -k 1 10 sh -c \
-        'for DIRECTORY; do readlink -f "$DIRECTORY" || [ $? = 1 ] || exit 2; done' \
+        'for DIRECTORY in "$@"; do readlink -f "$DIRECTORY" || [ $? = 1 ] || exit 2; done' \
         sh "$@" 2>/dev/null) || exit 1
     ALL_MOUNTS=$(list_mount_points) || exit 1
     # A space before each path lets a fixed string match only at its beginning.

@@ -16,6 +16,7 @@ from rke2_acceptance.cluster.queries.kube.argocd import (
     ApplicationSpec,
     ApplicationStatus,
     ManagedResource,
+    Operation,
 )
 from rke2_acceptance.cluster.queries.kube.config_map_usage import ConfigMapUsage
 from rke2_acceptance.cluster.queries.requests import KUBERNETES
@@ -50,7 +51,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.cluster.inventory.cluster import Cluster
     from rke2_acceptance.cluster.queries.host.clocks import Skew
-    from rke2_acceptance.cluster.queries.kube.argocd import Operation
     from rke2_acceptance.drills.context import DrillContext
 
 _MAX_LOGGED_REASONS = 50
@@ -66,7 +66,7 @@ _PLACEHOLDER_TARGET = ManagedResource(
 _PLACEHOLDER_APPLICATION = Application(
     make_placeholder("application"),
     ApplicationSpec(),
-    ApplicationStatus(resources=(_PLACEHOLDER_TARGET,)),
+    ApplicationStatus(resources=(_PLACEHOLDER_TARGET,), operation_state=Operation()),
 )
 
 
@@ -279,7 +279,8 @@ class DriftDrill:
         child = (make_placeholder("namespace"), make_placeholder("child"))
         usage = self._argocd.observer_for(ConfigMapUsage)
         namespace = get_target_namespace(context.cluster)
-        with context.planner.only_if("the root Application has no suitable ConfigMap"):
+        condition = "the root Application has no suitable ConfigMap, or needs a full sync"
+        with context.planner.only_if(condition):
             context.or_placeholder(lambda: self._argocd.child_application.refresh(*child), None)
             context.or_placeholder(lambda: usage.used_names.refresh(namespace), None)
 

@@ -57,18 +57,6 @@ def _list_subjects(finding: Finding, *kinds: Kind) -> list[Subject]:
     return [subject for subject in finding.subjects if subject.kind in kinds]
 
 
-def _withhold_repairs_if_split(
-    explanations: list[Explanation], findings: Sequence[Finding]
-) -> list[Explanation]:
-    """Return the explanations, without their repairs if there are several etcd clusters."""
-    from rke2_acceptance.session.cause_matching import has_split_etcd
-
-    if not has_split_etcd(findings):
-        return explanations
-    # No server may be started or changed until someone has chosen the cluster to keep.
-    return [msgspec.structs.replace(row, fix=()) for row in explanations]
-
-
 @dataclass
 class Examiner:
     """Examines the failed nodes and objects of one run. A run without failures imports no more.
@@ -117,7 +105,6 @@ class Examiner:
             with suppress(Exception):
                 findings = split_into_findings(*attempt.errors.values())
                 rows = self._explain_gate(attempt, findings, is_inconclusive=False)
-                rows = _withhold_repairs_if_split(rows, findings)
                 if rows:
                     self.drill_explanations[attempt.key] = self._serialize(attempt, rows)
 
@@ -196,7 +183,7 @@ class Examiner:
             # The servers are examined for any failure, but a measured cause has its own card.
             covered = {row.node for row in explanations}
             explanations += [row for row in further if row.node not in covered]
-        return _withhold_repairs_if_split(explanations, findings)
+        return explanations
 
     def _explain_gate(
         self, attempt: GateAttempt, findings: Sequence[Finding], *, is_inconclusive: bool

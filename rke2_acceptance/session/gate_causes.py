@@ -164,7 +164,11 @@ class CauseFinder:
         entries = []
         explanations = []
         is_bring_up = is_bringing_up(self.run, attempt)
-        for cause in prepare_advice(used, ctx, may_send=may_send, is_bring_up=is_bring_up):
+        # The servers have been contacted to measure these causes.
+        advised = prepare_advice(
+            used, ctx, may_send=may_send, may_query_etcd=True, is_bring_up=is_bring_up
+        )
+        for cause in advised:
             rows = self._explanations.get(cause.id, [])
             # The same fault on several nodes is one cause, unless their suspects differ.
             parts = [cause.cause or cause.code, *(row.shared_suspect for row in rows)]

@@ -260,6 +260,12 @@ def _describe_alarm(alarm: str) -> Finding:
     return Finding(build_etcd_finding(f"etcd has a {alarm} alarm"), hint=repair)
 
 
+def build_split_finding(count: int) -> Finding:
+    """Return the finding for several etcd clusters, to which the filter of repairs adds steps."""
+    finding = build_etcd_finding(f"there are {count} etcd clusters", expected="expected 1")
+    return finding.copy_with(shows=Cause.ETCD_SPLIT)
+
+
 def _check_membership(
     membership: Membership,
     cluster: Cluster,
@@ -280,13 +286,10 @@ def _check_membership(
     ]
     first_reporter = next((reporters[0] for reporters in lists.values()), "")
     if (count := len({member_list.cluster_id for member_list in lists})) > 1:
-        yield build_etcd_finding(
-            f"there are {count} etcd clusters",
-            expected="expected 1",
-            details=details,
-            reporter=first_reporter,
-        ).copy_with(shows=Cause.ETCD_SPLIT)
-    elif len(lists) > 1:
+        # Each side lacks the other's members, which says nothing about who has the data.
+        yield build_split_finding(count).copy_with(details=tuple(details), reporter=first_reporter)
+        return
+    if len(lists) > 1:
         yield build_etcd_finding(
             "the etcd member lists differ",
             expected="expected identical lists",

@@ -13,11 +13,16 @@ from rke2_acceptance.records.applylog.explanations import only_restarts
 
 
 def prepare_advice(
-    findings: Iterable[Finding], ctx: Context, *, may_send: bool = True, is_bring_up: bool = False
+    findings: Iterable[Finding],
+    ctx: Context,
+    *,
+    may_send: bool = True,
+    may_query_etcd: bool = False,
+    is_bring_up: bool = False,
 ) -> list[Finding]:
     """Return the findings with the advice for their cards."""
     prepared = []
-    for finding in filter_findings(findings, ctx, may_send=may_send):
+    for finding in filter_findings(findings, ctx, may_send=may_send, may_query_etcd=may_query_etcd):
         nodes = finding.where.split(", ")
         steps = list_shown_repair_steps(finding)
         fix = refer_to_role(steps, ctx.cluster, nodes, is_bring_up=is_bring_up)

@@ -12,14 +12,17 @@ from rke2_acceptance.cluster.queries.findings import Diagnose, Fix, Level, rewor
 from rke2_acceptance.cluster.queries.kube.lists import get_nodes, get_pods
 from rke2_acceptance.cluster.queries.query import run_query
 from rke2_acceptance.cluster.queries.results import ParseError, Unknown
+from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.common.findings.repairs import Effect, Precondition, Premise
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER, EtcdClusters
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.spare_quorum import query_etcd_state
 from rke2_acceptance.components.nodes.killall import REPLACE_KILLALL, describe_killall_danger
 from rke2_acceptance.components.nodes.path_lookup import LookupClient
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE, RestoreGuards
 from rke2_acceptance.operations.diagnosis.premises import measure_premise
+from rke2_acceptance.operations.diagnosis.split_etcd import describe_split
 from rke2_acceptance.operations.diagnosis.tenants import is_tenant_namespace
 
 if TYPE_CHECKING:
@@ -34,6 +37,11 @@ if TYPE_CHECKING:
 _Measurement: TypeAlias = "Callable[[Context, Sequence[Node]], bool]"
 _HARMLESS: Final = frozenset({Effect.HARMLESS})
 _NEEDS_SPARE_QUORUM: Final = frozenset({Effect.STOPS_NODE, Effect.RUNS_KILLALL})
+_ABOUT_CLUSTERS: Final = frozenset({*MAY_DROP_MEMBER, Precondition.OTHER_SERVERS_VOTE})
+END_THE_SPLIT: Final = (
+    "There is more than one etcd cluster, so change nothing until you have chosen the one to keep. "
+    "`rke2-acceptance health H10` shows how."
+)
 _NOT_EXAMINED: Final = Unknown("the script was not examined")
 _WITHOUT_SPARE_QUORUM: Final = (
     "Repair the other etcd servers first if one is down. If there are only two, or all have this "
@@ -45,6 +53,9 @@ _STATEMENTS: Final = {
     Precondition.ETCD_CAN_SPARE_NODE: "etcd can do without this node",
     Precondition.MEMBER_IS_DOWN: "this server's etcd is down",
     Precondition.PEERS_HAVE_QUORUM: "the other etcd members have quorum",
+    Precondition.ETCD_HAS_MAJORITY: "most of the servers vote in one etcd cluster",
+    Precondition.CLUSTER_HAS_NODE: "the running cluster has a Node of this name",
+    Precondition.OTHER_SERVERS_VOTE: "all other servers vote in one etcd cluster",
     Precondition.PORTS_ARE_NOT_BLOCKED: "this node reaches the other servers",
     Precondition.INSTALLER_IS_IDLE: "the chart's job has failed and is not running Helm now",
     Precondition.POD_LACKS_NETWORK: "a pod on a Ready node is still waiting for its network",
@@ -68,6 +79,7 @@ class Situation:
         endangered_mounts: The mounts with RKE2's data that `rke2-killall.sh` could remove.
         is_about_tenant: Whether the repair is for a workload outside the platform.
         premises: Whether each premise holds. One that is unknown is absent.
+        is_etcd_split: Whether the servers form more than one etcd cluster.
     """
 
     is_restore_open: bool = False
@@ -75,6 +87,7 @@ class Situation:
     endangered_mounts: Sequence[str] | Unknown = _NOT_EXAMINED
     is_about_tenant: bool = False
     premises: Mapping[Premise, bool] = field(default_factory=dict)
+    is_etcd_split: bool = False
 
 
 def filter_repair(steps: Iterable[str], situation: Situation) -> tuple[str, ...]:
@@ -114,12 +127,19 @@ def _find_objection(step: Fix, situation: Situation) -> tuple[str, ...]:
     is_left_to_tenant = situation.is_about_tenant and not step.effects
     if situation.is_restore_open and step.effects != _HARMLESS and not is_left_to_tenant:
         return (FOLLOW_THE_RESTORE,)
+    # During a bring-up, a corrected setting is applied with a restart.
+    is_disruptive = step.effects != _HARMLESS or step.edits is not None
+    if situation.is_etcd_split and is_disruptive and not is_left_to_tenant:
+        return (END_THE_SPLIT,)
     missing = [required for required in step.requires if required not in situation.measured]
     otherwise = step.otherwise or "Find out why, and then repeat this check."
     can_spare_node = Precondition.ETCD_CAN_SPARE_NODE in situation.measured
     if not missing and step.effects & _NEEDS_SPARE_QUORUM and not can_spare_node:
         missing = [Precondition.ETCD_CAN_SPARE_NODE]
         otherwise = _WITHOUT_SPARE_QUORUM
+    if Precondition.ETCD_HAS_MAJORITY in missing:
+        # Without a majority, no cluster was asked for its Nodes.
+        missing = [item for item in missing if item is not Precondition.CLUSTER_HAS_NODE]
     if missing:
         statements = " and that ".join(_STATEMENTS[required] for required in missing)
         reason = f"it could not be confirmed that {statements}"
@@ -142,6 +162,7 @@ def filter_findings(
     measured: Collection[Precondition] = (),
     *,
     may_send: bool = True,
+    may_query_etcd: bool = False,
 ) -> list[Finding]:
     """Measure the situation of each finding, and return it with the advice that may be printed.
 
@@ -150,26 +171,46 @@ def filter_findings(
         ctx: The context, whose client is a `BatchClient`.
         measured: The preconditions that the caller has measured to hold.
         may_send: Whether to send the requests that are not cached.
+        may_query_etcd: Whether to look for a second etcd cluster even without `may_send`.
     """
+    findings = list(findings)
     nodes_by_name = {node.name: node for node in ctx.cluster.nodes}
+    shows_split = any(finding.shows == Cause.ETCD_SPLIT for finding in findings)
+
+    def create_context(*, is_urgent: bool) -> Context:
+        return _create_lookup_context(ctx, may_send=may_send and is_urgent)
 
     @cache
     def measure(measurement: _Measurement, nodes: tuple[Node, ...], is_urgent: bool) -> bool:
-        client = LookupClient(cast("BatchClient", ctx.client), may_send=may_send and is_urgent)
         with suppress(InconclusiveError, ParseError):
-            return measurement(replace(ctx, client=client), nodes)
+            return measurement(create_context(is_urgent=is_urgent), nodes)
         return False
+
+    @cache
+    def confirm_clusters(nodes: tuple[Node, ...]) -> set[Precondition]:
+        if not ctx.cluster.is_api_only:
+            with suppress(InconclusiveError, ParseError):
+                return create_context(is_urgent=True).query(EtcdClusters).preconditions(nodes)
+        return set()
 
     @cache
     def look_up(premise: Premise, nodes: tuple[Node, ...], has_failed: bool) -> dict[Premise, bool]:
         if premise is Premise.HELM_CONTROLLER and Precondition.INSTALLER_IS_IDLE in measured:
             return {premise: True}
-        client = LookupClient(cast("BatchClient", ctx.client), may_send=may_send and has_failed)
         with suppress(InconclusiveError, ParseError):
-            return measure_premise(replace(ctx, client=client), premise, nodes)
+            return measure_premise(create_context(is_urgent=has_failed), premise, nodes)
         return {}
 
+    @cache
+    def is_etcd_split(*, is_urgent: bool) -> bool:
+        may_ask = may_query_etcd or (may_send and is_urgent)
+        return shows_split or _has_several_clusters(_create_lookup_context(ctx, may_send=may_ask))
+
     def filter_finding(finding: Finding) -> Finding:
+        if finding.shows == Cause.ETCD_SPLIT:
+            if ctx.has_open_restore or measure(_is_restore_open, (), is_urgent=True):
+                return finding.copy_with(fix=(Withheld(FOLLOW_THE_RESTORE, Effect.HARMLESS),))
+            return _add_split_advice(finding, ctx)
         # A hint without a label is stored with the steps that only read, but it may be a repair.
         is_labelled = bool(finding.fix) or isinstance(finding.hint, Diagnose)
         unlabelled = () if is_labelled else finding.diagnose
@@ -184,8 +225,11 @@ def filter_findings(
             # This comes first, so that nothing is measured for a step that does not apply.
             steps = tuple(_apply_premises(steps, premises))
             finding = finding.copy_with(fix=steps)
-        if all(step.effects == _HARMLESS and not step.requires for step in steps):
-            return finding
+        requires = {required for step in steps for required in step.requires}
+        if not requires and all(step.effects == _HARMLESS for step in steps):
+            is_split = any(step.edits for step in steps) and is_etcd_split(is_urgent=False)
+            if not is_split:
+                return finding
         effects = {effect for step in steps for effect in step.effects} - _HARMLESS
         # A check that passes gains no round trip for a repair that declares nothing. A whole run
         # has already read every node's unit.
@@ -193,9 +237,16 @@ def filter_findings(
         confirmed = set(measured)
         if effects & _NEEDS_SPARE_QUORUM and measure(_can_spare_each, nodes, is_urgent):
             confirmed.add(Precondition.ETCD_CAN_SPARE_NODE)
+        if requires & _ABOUT_CLUSTERS:
+            confirmed |= confirm_clusters(nodes)
+        # Whoever replaces a node has already chosen to keep the cluster of the other servers.
+        has_chosen = Precondition.OTHER_SERVERS_VOTE in requires
+        is_split = not has_chosen and is_etcd_split(is_urgent=is_urgent)
         is_tenant = is_tenant_namespace(finding.namespace, ctx.cluster.platform_namespaces)
         is_restore_open = ctx.has_open_restore or measure(_is_restore_open, nodes, is_urgent)
-        situation = Situation(is_restore_open, confirmed, is_about_tenant=is_tenant)
+        situation = Situation(
+            is_restore_open, confirmed, is_about_tenant=is_tenant, is_etcd_split=is_split
+        )
         printed = filter_repair(steps, situation)
         # A repair that only guesses is never shown, so there is nothing to withhold.
         if printed == steps or (list_further_steps(finding) and not is_restore_open):
@@ -203,6 +254,30 @@ def filter_findings(
         return finding.copy_with(diagnose=finding.diagnose if is_labelled else (), fix=printed)
 
     return list(map(filter_finding, findings))
+
+
+def _create_lookup_context(ctx: Context, *, may_send: bool) -> Context:
+    """Return a context whose cached results do not become the evidence of a check."""
+    return replace(ctx, client=LookupClient(cast("BatchClient", ctx.client), may_send=may_send))
+
+
+def _add_split_advice(finding: Finding, ctx: Context) -> Finding:
+    """Return the finding that etcd is split with its card, or with a notice if that fails."""
+    # The servers have just answered, so they may be contacted even in an early phase.
+    lookup = _create_lookup_context(ctx, may_send=True)
+    notice = finding.copy_with(fix=(Withheld(END_THE_SPLIT, Effect.HARMLESS),))
+    with suppress(InconclusiveError, ParseError):
+        return describe_split(notice, lookup)
+    return notice
+
+
+def _has_several_clusters(ctx: Context) -> bool:
+    """Return whether the servers form several etcd clusters, which only SSH can show."""
+    if ctx.cluster.is_api_only or len(ctx.cluster.etcd_nodes) < 2:
+        return False
+    with suppress(InconclusiveError, ParseError):
+        return len(ctx.query(EtcdClusters).running()) > 1
+    return False
 
 
 def _is_restore_open(ctx: Context, nodes: Sequence[Node]) -> bool:

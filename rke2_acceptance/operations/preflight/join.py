@@ -18,6 +18,7 @@ from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
 from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, get_items, get_value
 from rke2_acceptance.components.nodes.setting_values import quote_value, reveal_value
 from rke2_acceptance.components.nodes.start_rules.node_password import (
@@ -298,12 +299,13 @@ def check_name_is_free(cluster: Cluster, machine: Machine) -> Generator[Any, Any
             "That Node has this host's address, so the host was probably rebuilt. Keep its name."
         )
         condition = "Only if the old machine is gone for good"
+    requires = MAY_DROP_MEMBER if node and node.runs_etcd else ()
     yield Finding(
         observed,
         code="name-taken",
         fix=(
             Fix(advice, Effect.HARMLESS),
-            Fix(f"{condition}: kubectl {removal}", Effect.CHANGES_ETCD),
+            Fix(f"{condition}: kubectl {removal}", Effect.CHANGES_ETCD, requires=requires),
         ),
         # Settings that are still to be written may have `node-name`.
         level=Level.FAIL if machine.has_settings else Level.WARN,

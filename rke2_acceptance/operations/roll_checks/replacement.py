@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cluster.inventory.cluster import Role
 from rke2_acceptance.cluster.inventory.parts import Part
@@ -14,6 +14,7 @@ from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.cluster.queries.query import or_unknown
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.repairs import Precondition
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
     find_member_nodes,
@@ -38,6 +39,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.cluster.queries.query import Query
     from rke2_acceptance.operations.roll_checks.context import RollContext
+
+_CHECK_OTHERS: Final = (
+    "Keep this server's data until `rke2-acceptance health H10` finds the other servers healthy."
+)
 
 
 def _list_other_members(roll: RollContext) -> list[Node]:
@@ -102,6 +107,12 @@ def describe_removal(roll: RollContext) -> str:
     )
 
 
+def _declare_removal(roll: RollContext, step: str) -> Fix:
+    """Return a step that discards the node's data, which etcd's other members must then have."""
+    requires = [Precondition.OTHER_SERVERS_VOTE] if roll.node.runs_etcd else []
+    return Fix(step, requires=requires, otherwise=_CHECK_OTHERS)
+
+
 def _is_resuming_joined_node(roll: RollContext, uid: str | None) -> bool:
     """Return whether `next` has already released the node, and it has joined since then."""
     is_new = uid not in {None, get_saved(roll, "uid")}
@@ -125,7 +136,7 @@ def check_old_node_removed(roll: RollContext) -> Query[Findings]:
         if uid != get_saved(roll, "uid"):
             observed = "it has registered again, although it was not released"
             hint = f"if the host was rebuilt, go on with the step `node`; otherwise: {hint}"
-        return (PermanentFinding(observed, where=name, hint=Fix(hint)),)
+        return (PermanentFinding(observed, where=name, hint=_declare_removal(roll, hint)),)
     findings = []
     for member in members:
         peer = _list_other_members(roll)[0]
@@ -133,7 +144,7 @@ def check_old_node_removed(roll: RollContext) -> Query[Findings]:
         remove = f"{format_etcdctl(DATA_DIR, endpoint)} member remove {member}"
         hint = format_advice(roll.cluster, peer, remove)
         observed = f"etcd still has its old member {member}, so the new one could not join"
-        findings.append(Finding(observed, where=name, hint=Fix(hint)))
+        findings.append(Finding(observed, where=name, hint=_declare_removal(roll, hint)))
     if parse_response_or_none(password, lambda _: True):
         observed = "the cluster still has its old node password, so it would reject the new host"
         hint = f"kubectl -n kube-system delete secret {secret}"
@@ -161,7 +172,7 @@ def check_host_wiped(roll: RollContext) -> Query[Findings]:
     else:
         return ()
     wipe = yield _describe_wipe(roll)
-    return (Finding(observed, where=node.name, hint=Fix(wipe)),)
+    return (Finding(observed, where=node.name, fix=wipe),)
 
 
 def check_same_cluster(roll: RollContext) -> Query[Findings]:
@@ -180,12 +191,12 @@ def check_same_cluster(roll: RollContext) -> Query[Findings]:
             "it has founded a new cluster" if is_server else "it has joined another cluster",
             where=roll.node.name,
             details=details,
-            hint=Fix(wipe),
+            fix=wipe,
         ),
     )
 
 
-def _describe_wipe(roll: RollContext) -> Query[str]:
+def _describe_wipe(roll: RollContext) -> Query[list[Fix]]:
     """Return the steps that stop the node and prepare another attempt, the most urgent first."""
     cluster, node = roll.cluster, roll.node
     killall = roll.query(Killall)
@@ -202,14 +213,15 @@ def _describe_wipe(roll: RollContext) -> Query[str]:
     if node.runs_api_server and cluster.has(Part.KEEPALIVED):
         commands.insert(0, "sudo systemctl stop keepalived")
     restart = "start keepalived, " if commands[1:] else ""
-    return "\n".join(
-        [
-            *(format_advice(cluster, node, command) for command in commands),
-            stop,
-            "change nothing on the other nodes, which still have the cluster's data",
-            f"wipe {node.name}, configure it with `server`, {restart}and repeat the step `next`",
-        ]
-    )
+    wipe = f"wipe {node.name}, configure it with `server`, {restart}and repeat the step `next`"
+    return [
+        *(Fix(format_advice(cluster, node, command)) for command in commands),
+        Fix(stop),
+        _declare_removal(
+            roll, "change nothing on the other nodes, which still have the cluster's data"
+        ),
+        _declare_removal(roll, wipe),
+    ]
 
 
 def check_node_is_new(roll: RollContext) -> Query[Findings]:

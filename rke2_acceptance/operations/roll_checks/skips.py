@@ -10,6 +10,7 @@ from rke2_acceptance.cluster.queries.findings import Finding, Findings, Fix, Per
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.transport.routes import list_hosts_behind
 from rke2_acceptance.common.messages.text import sanitize
+from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
 from rke2_acceptance.components.etcd.majority import count_quorum
 from rke2_acceptance.components.etcd.status import check_member
 from rke2_acceptance.operations.roll_checks.etcd import query_members
@@ -86,7 +87,7 @@ def check_servers_spared(
         for node in nodes.nodes:
             if node.name in names and node.runs_api_server:
                 observed = "it cannot be skipped, because every API server needs the new key"
-                return (Finding(observed, where=node.name, hint=_format_removal(node.name)),)
+                return (Finding(observed, where=node.name, fix=_list_removal_steps(node.name)),)
     if not (name := next((node.name for node in skipped if node.runs_etcd), None)):
         return ()
     members = yield query_members(roll)
@@ -128,7 +129,7 @@ def check_skipped_servers_minor(roll: RollContext) -> Query[Findings]:
             f"{sanitize(node.kubelet, _MAX_NAME_LENGTH)}",
             where=sanitize(node.name, _MAX_NAME_LENGTH),
             expected="and no agent may have a newer minor version than an API server",
-            hint=_format_removal(node.name, f"install {roll.state.target} on it and start it"),
+            fix=_list_removal_steps(node.name, f"install {roll.state.target} on it and start it"),
         )
         for node in nodes.nodes
         if node.name in roll.state.skipped and node.runs_api_server
@@ -136,7 +137,8 @@ def check_skipped_servers_minor(roll: RollContext) -> Query[Findings]:
     )
 
 
-def _format_removal(name: str, repair: str = "repair it") -> Fix:
+def _list_removal_steps(name: str, repair: str = "repair it") -> tuple[Fix, Fix]:
     """Return the advice to repair a server, or else to remove it from the cluster."""
     word = shlex.quote(sanitize(name, _MAX_NAME_LENGTH))
-    return Fix(f"{repair}\nor, if it will never return with its data: kubectl delete node {word}")
+    removal = f"or, if it will never return with its data: kubectl delete node {word}"
+    return Fix(repair), Fix(removal, requires=MAY_DROP_MEMBER)

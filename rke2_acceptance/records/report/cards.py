@@ -287,7 +287,6 @@ def _build_failure_cards(
     formatters = {mode: advice.make_command_formatter(log, api_only=mode) for mode in modes}
     pass_times = _find_last_pass_times(log) if failing else {}
     cards = []
-    has_split = _shows_cause(failing, Cause.ETCD_SPLIT)
     problems = group_gate_failures(failing)
     failed_nodes = [
         problem.main.where for problem in problems if problem.main.code in _FAILED_JOINS
@@ -307,10 +306,6 @@ def _build_failure_cards(
             names = join_abbreviated(unique_nonempty(failed_nodes))
             card.rows["fix"].insert(0, f"Repair {names} first: the setup may have stopped there.")
         card.rows["warnings"] = list_gate_warnings(problem.statements, warnings_from)
-        # No server may be started or changed until someone has chosen the cluster to keep.
-        if has_split and card.rows.get("fix") and not card.is_urgent:
-            del card.rows["fix"]
-            card.rows["next"] = ["change nothing while there is more than one etcd cluster"]
         cards.append(card)
     if any(card.status is CardStatus.STOP and card.evidence is Evidence.ABSENCE for card in cards):
         # A measured fault must not follow such a card just because its gates were inconclusive.

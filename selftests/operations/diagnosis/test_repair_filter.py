@@ -21,13 +21,15 @@ from rke2_acceptance.cluster.queries.known_causes import load_known_lines
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.transport.errors import TransportError
 from rke2_acceptance.common.findings.catalog import load_catalog
-from rke2_acceptance.common.findings.repairs import Effect, Precondition, describe_conditions
+from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition, describe_conditions
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.components.etcd.etcd import build_split_finding
 from rke2_acceptance.components.nodes.restore_guard import FOLLOW_THE_RESTORE
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.operations.diagnosis import repair_filter
 from rke2_acceptance.operations.diagnosis.commands import adapt_commands
 from rke2_acceptance.operations.diagnosis.repair_filter import (
+    END_THE_SPLIT,
     Situation,
     filter_findings,
     filter_repair,
@@ -215,7 +217,7 @@ def test_a_restart_shares_the_line_of_its_correction():
 @pytest.fixture
 def world(monkeypatch):
     """Replace the queries of the filter by facts that a test sets. None of them is cached."""
-    facts = SimpleNamespace(guarded=set(), needed=set(), lookups=0)
+    facts = SimpleNamespace(guarded=set(), needed=set(), clusters=["only"], lookups=0)
 
     def send(ctx):
         facts.lookups += 1
@@ -232,6 +234,7 @@ def world(monkeypatch):
 
     monkeypatch.setattr(repair_filter.RestoreGuards, "is_any_guarded", is_any_guarded)
     monkeypatch.setattr(repair_filter, "query_etcd_state", query_etcd_state)
+    monkeypatch.setattr(repair_filter.EtcdClusters, "running", lambda _: facts.clusters)
     facts.client = SimpleNamespace(get_cached=lambda _: None, send=lambda _: {})
     return facts
 
@@ -295,6 +298,33 @@ def test_a_server_that_etcd_needs_is_not_to_be_restarted(world, where, is_printe
     assert (RESTART in advise(world, finding)) is is_printed
 
 
+@pytest.mark.parametrize(
+    ("advice", "is_withheld"),
+    [
+        ({"hint": Fix("Start it.", Effect.STARTS)}, True),
+        ({"hint": Fix("Do it.")}, True),
+        ({"code": "H7.nospace"}, True),
+        ({"hint": FREE_SPACE}, False),
+        ({"hint": Fix("Scale it."), "namespace": "shop"}, False),
+    ],
+)
+def test_nothing_is_changed_while_etcd_is_split(world, advice, is_withheld):
+    finding = Finding("broken", where=AGENT, **advice)
+    assert END_THE_SPLIT not in advise(world, finding)
+    world.clusters = ["one", "another"]
+    assert (advise(world, finding) == (END_THE_SPLIT,)) is is_withheld
+
+
+def test_no_setting_is_corrected_while_etcd_is_split():
+    step = Fix("Set it.", Effect.HARMLESS, edits=Edit.SETTING)
+    assert filter_repair([step], replace(SAFE, is_etcd_split=True)) == (END_THE_SPLIT,)
+
+
+def test_an_open_restore_outranks_the_card_of_a_split(world):
+    world.guarded = {SERVERS[0]}
+    assert advise(world, build_split_finding(2))[-1] == FOLLOW_THE_RESTORE
+
+
 def test_quorum_that_cannot_be_measured_is_not_spare(world):
     finding = Finding("broken", where=SERVERS[0], hint=RESTART)
     assert RESTART not in advise(world, finding, may_send=False)
@@ -356,6 +386,7 @@ def test_without_ssh_the_pods_of_etcd_show_the_quorum(
         ({"error": InconclusiveError}, False),
         ({"drill": True}, False),
         ({"id": "restore.next"}, False),
+        ({"has_cleanup_stop": True}, False),
         ({"facts": {"results": []}}, False),
     ],
 )
@@ -363,8 +394,9 @@ def test_the_advice_of_a_gate_is_filtered(world, monkeypatch, changes, is_withhe
     monkeypatch.setattr("rke2_acceptance.session.gate_advice.PathLookupClient", lambda _, c: c)
     world.guarded = {SERVERS[0]}
     defaults = {"id": "E.1", "phase": "e", "drill": False, "has_api": True, "facts": {}}
+    defaults["has_cleanup_stop"] = False
     case = SimpleNamespace(**defaults | {"error": CheckFailedError} | changes)
-    rules = SimpleNamespace(has_api_access=lambda _: case.has_api)
+    rules = SimpleNamespace(has_api_access=lambda _: case.has_api, is_node_due=lambda *_, **__: True)
     graph = SimpleNamespace(steps=["e"], rules=rules)
     ledger = SimpleNamespace(read=lambda: SimpleNamespace(open_restore=None))
     run = SimpleNamespace(cluster=CLUSTER, client=world.client, graph=graph, ledger=ledger)

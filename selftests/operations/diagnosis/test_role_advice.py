@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from rke2_acceptance.cluster.inventory.cluster import Role
+from rke2_acceptance.cluster.queries.context import Context
 from rke2_acceptance.cluster.queries.findings import Finding, Fix
 from rke2_acceptance.cluster.queries.known_causes import get_cause, list_causes
 from rke2_acceptance.common.findings.repairs import Edit, Effect
@@ -17,6 +18,7 @@ from rke2_acceptance.operations.diagnosis.repair_filter import Situation, filter
 
 CLUSTER = SimpleNamespace(
     has=lambda _: True,
+    is_api_only=True,
     nodes=[
         SimpleNamespace(name="server", role=Role.CONTROL_PLANE),
         SimpleNamespace(name="worker", role=Role.WORKER),
@@ -90,7 +92,7 @@ def test_every_known_cause_that_changes_a_setting_declares_it():
 
 
 def test_a_health_finding_names_the_role_once_even_if_a_roll_prepares_it_again():
-    ctx = SimpleNamespace(cluster=CLUSTER)
+    ctx = Context(CLUSTER, SimpleNamespace(get_cached=lambda _: None), "", None, {})
     prepared = prepare_advice([Finding("no copy", code="H6.no-copy")], ctx)
     assert prepared[0].count("the rke2-server role's variables") == 1
     assert prepare_advice(prepared, ctx) == prepared

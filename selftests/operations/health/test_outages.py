@@ -63,15 +63,22 @@ def remove_member(node):
     return [fault("etcd-member-missing", node=node), fault("etcd-member-down", node=node)]
 
 
-def test_servers_that_a_reset_has_removed_are_told_how_to_rejoin(lab):
+def test_servers_that_a_lone_member_does_not_list_keep_their_databases(lab):
     changes = [*remove_member("rke-cp02"), *remove_member("rke-cp03")]
     problems = find_problems(lab, ["H8", "H10"], *changes)
     assert [problem.main.id for problem in problems] == [
         "H10.member rke-cp02",
         "H10.member rke-cp03",
     ]
-    steps = problems[0].main.fix
-    assert "`server: https://10.72.0.21:9345`" in steps[0]
+    (notice,) = problems[0].main.fix
+    assert "Check first whether the running cluster has your Nodes" in notice
+
+
+def test_a_server_that_a_healthy_cluster_has_removed_is_told_how_to_rejoin(lab):
+    (problem,) = find_problems(lab, ["H8", "H10"], *remove_member("rke-cp03"))
+    assert problem.main.id == "H10.member rke-cp03"
+    steps = problem.main.fix
+    assert "`server: https://10.72.0.22:9345`" in steps[0]
     assert [step.split()[3:5] for step in steps[1:]] == [
         ["systemctl", "stop"],
         ["mv", "-T"],
@@ -82,22 +89,22 @@ def test_servers_that_a_reset_has_removed_are_told_how_to_rejoin(lab):
 def test_the_stopped_unit_of_a_removed_server_has_no_card_of_its_own(lab):
     changes = [*remove_member(SERVER), fault("server-stopped", node=SERVER)]
     (problem,) = find_problems(lab, ["H10", "H13"], *changes)
-    assert "member was removed" in problem.main.headline
+    assert "no member of the running cluster" in problem.main.headline
     assert "H13.stopped" in {finding.code for finding in problem.symptoms}
 
 
 @pytest.mark.parametrize(
-    "changes",
+    ("changes", "code"),
     [
-        [fault("etcd-member-down", node=SERVER)],
-        [*remove_member(SERVER), reply(SERVER, "test -d .*/member/wal", rc=1)],
-        [*remove_member(SERVER), delete("Node", name=SERVER)],
+        ([fault("etcd-member-down", node=SERVER)], "H10.stopped"),
+        ([*remove_member(SERVER), reply(SERVER, "test -d .*/member/wal", rc=1)], "H10.stopped"),
+        ([*remove_member(SERVER), delete("Node", name=SERVER)], "H10.member"),
     ],
     ids=["still a member", "no database", "unknown to the running cluster"],
 )
-def test_no_other_server_is_told_to_set_its_database_aside(lab, changes):
+def test_no_other_server_is_told_to_set_its_database_aside(lab, changes, code):
     findings = lab.run("H10", *changes).findings
-    assert "H10.stopped" in {finding.code for finding in findings}
+    assert code in {finding.code for finding in findings}
     assert not any("mv -T" in step for finding in findings for step in finding.fix)
 
 

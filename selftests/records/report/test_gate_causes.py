@@ -13,6 +13,7 @@ from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.causes import IF_INCONCLUSIVE, Cause
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.operations.diagnosis.examination.gate_causes import find_keepalived_error
+from rke2_acceptance.operations.diagnosis.repair_filter import END_THE_SPLIT
 from rke2_acceptance.procedures.gates import GATES, get_gate, select_procedure
 from rke2_acceptance.records.applylog.record import GateRecord
 from rke2_acceptance.records.applylog.state.log_state import LogState
@@ -231,7 +232,7 @@ def test_a_second_etcd_cluster_is_not_hidden_by_a_stopped_server(run_gates):
 def test_the_card_of_two_etcd_clusters_does_not_advise_starting_a_server(run_gates):
     (card,) = run_gates(["C.1"], {"etcd-two-clusters": ["rke-cp03"]}, FAULTS[0][1])
     assert "rke2-server.service was stopped" in get_text(card)
-    assert "fix" not in card.rows
+    assert [row.removeprefix("rke-cp02: ") for row in card.rows["fix"]] == [END_THE_SPLIT]
 
 
 def test_a_stopped_server_does_not_explain_that_its_member_was_removed(run_gates):
@@ -283,8 +284,7 @@ def test_a_second_etcd_cluster_is_not_hidden_by_an_endpoint_that_is_down(run_gat
 def test_a_second_etcd_cluster_comes_first_and_no_other_card_has_a_repair(run_gates, fault):
     split, other = run_gates(PHASE_C, fault, {"etcd-two-clusters": ["rke-cp02"]})
     assert "there are 2 etcd clusters" in split.headline
-    assert "fix" not in other.rows
-    assert "change nothing" in get_text(other)
+    assert other.rows["fix"] == [END_THE_SPLIT]
 
 
 @pytest.mark.parametrize(

@@ -22,8 +22,8 @@ etcd-duplicate-name:
   disruptive:
     steps: &rejoin-steps 'The other members have quorum and this one is down, so it can join again: take a snapshot on another server, run rke2-killall.sh on this one, check that nothing listens on port 2380, and delete its Node. If `etcdctl member list` still has its member, remove that member by its ID. Move its server/db aside, make sure that `server` and `token` lead to the others, and start RKE2.'
     effects: [runs-killall, changes-etcd, deletes, starts]
-    requires: [member-is-down, peers-have-quorum, ports-are-not-blocked, node-is-not-ready]
-    otherwise: &keep-etcd Leave etcd's data and members as they are, and bring back any other server that is down. Only if none has intact data, see `rke2-acceptance restore --help`.
+    requires: [member-is-down, peers-have-quorum, etcd-has-majority, cluster-has-node, ports-are-not-blocked, node-is-not-ready]
+    otherwise: &keep-etcd Leave etcd's data and members as they are, and bring back any other server that is down. If this server's Node was deleted, see "Letting a server join again" in docs/troubleshooting.md. Only if no server has intact data, see `rke2-acceptance restore --help`.
 etcd-member-removed:
   match: ['member has been permanently removed', 'this node has been removed from the cluster']
   logs: [journal, etcd]
@@ -35,7 +35,7 @@ etcd-member-removed:
   disruptive: &rejoin
     steps: *rejoin-steps
     effects: [runs-killall, changes-etcd, deletes, starts]
-    requires: [member-is-down, peers-have-quorum, ports-are-not-blocked]
+    requires: [member-is-down, peers-have-quorum, etcd-has-majority, cluster-has-node, ports-are-not-blocked]
     otherwise: *keep-etcd
   if_member_runs: etcd-member-runs
 etcd-learners:
@@ -54,7 +54,7 @@ etcd-unhealthy-cluster:
   disruptive:
     steps: If one is stale, take a snapshot, and remove only that member by its ID.
     effects: [changes-etcd]
-    requires: [member-is-down, peers-have-quorum, ports-are-not-blocked]
+    requires: [member-is-down, peers-have-quorum, etcd-has-majority, ports-are-not-blocked]
     otherwise: *keep-etcd
   can_follow_from_closed_port: true
 etcd-members-changed:
@@ -78,7 +78,7 @@ etcd-peers-not-found:
 etcd-other-cluster:
   match: ['cluster id mismatch']
   meaning: the servers' databases belong to different etcd clusters, as after a reset of one of them
-  repair: Both sides log this. Take a snapshot of each, and find out which has the data that you want to keep. Only the servers of the other side have to join again.
+  repair: Both sides log this. Take a snapshot of each, and find out which has the data that you want to keep. Then follow "Two etcd clusters" in docs/troubleshooting.md.
   effects: [changes-etcd]
   source: etcd-io/etcd:server/etcdserver/api/rafthttp/http.go
 etcd-data-lost:

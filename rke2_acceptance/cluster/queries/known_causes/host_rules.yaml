@@ -18,7 +18,7 @@ clock:
   source: k3s-io/k3s:pkg/server/cert.go
 earlier-data:
   meaning: RKE2 has been started on this host before, and will reuse that data and those certificates
-  repair: Use a freshly installed host if the data is from another cluster, or if this server was removed from etcd. Otherwise keep the data.
+  repair: Check first that other servers have this data, or that nobody needs it. Only then use a freshly installed host, if the data is from another cluster or this server was removed from etcd. Otherwise keep the data.
   effects: [deletes]
   source: rancher/rke2-docs:docs/install/uninstall.md
 other-cluster:

@@ -180,7 +180,7 @@ newer-than-datastore:
 reset-setting-left:
   match: ['remove the cluster-reset flag', 'restart without --cluster-reset']
   meaning: RKE2 is still started with `cluster-reset`
-  repair: Remove `cluster-reset` and its restore path from the configuration and the unit. The reset has made this server a cluster of its own. Before you start {unit}, decide whose data to keep. To keep this server's, the other etcd servers must be down and then join it without their old server/db, or there will be two clusters. Do not delete the file reset-flag.
+  repair: Remove `cluster-reset` and its restore path from the configuration and the unit. The reset has made this server a cluster of its own. Before you start {unit}, decide whose data to keep. The other etcd servers must be down, or there will be two clusters. "Two etcd clusters" in docs/troubleshooting.md has the steps. Do not delete the file reset-flag.
   effects: [starts]
   edits: in-part
   source: k3s-io/k3s:pkg/cluster/managed.go

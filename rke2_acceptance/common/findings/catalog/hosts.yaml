@@ -362,13 +362,13 @@ H10.member:
   policy: [caused-by-restart]
   meaning: >-
     The healthy, voting members of etcd do not match the servers. A member is missing, is unhealthy,
-    is still a learner, or belongs to a removed server.
+    is still a learner, or belongs to a removed server, or the servers form several clusters.
   limit: Each server that runs etcd must have exactly one member.
   repair: >-
-    Bring back the member's server, or let a learner catch up. A server whose member was removed
-    must rejoin without its old database, with `server` pointing to a current member. Remove a
-    member only if its server is gone for good, after a snapshot and while the others are healthy.
-  effects: [starts, deletes, changes-etcd]
+    Bring back the member's server, or let a learner catch up. Leave every database and member as it
+    is, because a server that etcd does not list may have the only copy of your data. This check
+    prints the steps for a removed server or a dead member once it has measured that they are safe.
+  effects: [starts]
 
 H10.alarm:
   policy: [never-accepted]

@@ -103,17 +103,19 @@ preflight.etcd-member-removed:
     It fails, but only warns if RKE2 has noticed the removal and `server` is set, because the server
     then joins afresh.
   repair: >-
-    If the server should join again and the others have quorum, run rke2-killall.sh on it, move
-    server/db in its data directory aside, set `server` to a running server, and check `token`.
-  effects: [runs-killall, changes-etcd, deletes]
+    Set `server` to a running server and check `token`, or this one can found an empty cluster.
+    `rke2-acceptance health etcd-members` prints the steps to join again, if the other servers have
+    the cluster's data.
+  effects: [harmless]
 
 preflight.etcd-refuses-member:
   policy: []
   meaning: etcd adds no member while a voter is down or another member is still a learner.
   repair: >-
-    Wait for the learner, or repair the voter's server. Only if that server is gone for good, delete
-    its Node, which removes its member. `rke2-acceptance health etcd-members` shows the details.
-  effects: [changes-etcd]
+    Wait for the learner, or repair the voter's server. `rke2-acceptance health etcd-members` shows
+    the details. If that server is lost, see "An etcd member is dead for good" in
+    docs/troubleshooting.md.
+  effects: [starts]
 
 preflight.sealed:
   policy: []

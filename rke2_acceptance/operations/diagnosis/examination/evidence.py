@@ -35,6 +35,7 @@ from rke2_acceptance.cluster.queries.results import (
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
 from rke2_acceptance.common.findings.repairs import Edit, Effect, Precondition
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.etcd.clusters import EtcdClusters
 from rke2_acceptance.components.etcd.etcd import find_member_nodes
 from rke2_acceptance.components.etcd.spare_quorum import (
     EtcdState,
@@ -133,6 +134,7 @@ class Evidence:
         pinned_server: The `host:port` in the kubelet's kubeconfig, unless it is the local one.
         endangered_mounts: The mounts with RKE2's data that its `rke2-killall.sh` could remove.
         is_restore_open: Whether this node or a server has the start guard of a restore.
+        is_etcd_split: Whether the servers form more than one etcd cluster.
         lacks_password_secret: Whether the API says that the node's password has no Secret.
         ready_namesake: The name under which it registers, if a Ready Node has that name although
             RKE2 does not run here.
@@ -153,6 +155,7 @@ class Evidence:
     pinned_server: str
     endangered_mounts: tuple[str, ...] | Unknown = ()
     is_restore_open: bool = False
+    is_etcd_split: bool = False
     lacks_password_secret: bool = False
     ready_namesake: str = ""
     other_ends: Sequence[OtherEnd] = ()
@@ -204,6 +207,8 @@ def query_evidence(
         [or_unknown(query_other_end(ctx, node, server, _PROBE_SECONDS)) for server in servers],
         query_host_evidence(ctx, node, servers[:_MAX_COMPARED_SERVERS]),
         or_unknown(_query_ready_namesake(ctx, node, state)),
+        ctx.query(EtcdClusters).running.subquery(),
+        ctx.query(EtcdClusters).preconditions.subquery([node]) if node.runs_etcd else None,
         or_unknown(_register_moved_registry_passwords(ctx, node)),
         or_unknown(_register_template_passwords(ctx, node)),
     )
@@ -217,7 +222,7 @@ def query_evidence(
     violations += [finding for finding in host.violations if finding.code not in codes]
     now = parse_stdout(require_success(clock), parse_epoch_timestamp)
     has_blocked_port = not isinstance(ports, Unknown) and _is_blocked(ports, etcd.working_peers)
-    measured = evaluate_preconditions(state, etcd, ports)
+    measured = evaluate_preconditions(state, etcd, ports).union(answers[13] or ())
     ready_namesake = "" if isinstance(answers[11], Unknown) else answers[11]
     if ready_namesake:
         measured -= {Precondition.NODE_IS_NOT_READY}
@@ -237,6 +242,7 @@ def query_evidence(
         pinned_server="" if isinstance(pinned, Unknown) else pinned,
         endangered_mounts=mounts,
         is_restore_open=is_guarded or ctx.has_open_restore,
+        is_etcd_split=len(answers[12]) > 1,
         lacks_password_secret=lacks_secret is True,
         ready_namesake=ready_namesake,
         other_ends=other_ends,

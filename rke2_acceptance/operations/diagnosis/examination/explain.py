@@ -104,6 +104,7 @@ def explain_node(node: Node, evidence: Evidence, topic: Topic | None = None) -> 
         evidence.measured,
         evidence.endangered_mounts,
         premises=evidence.host.premises,
+        is_etcd_split=evidence.is_etcd_split,
     )
     has_host_cause = topic in {None, Topic.STATIC_PODS} and bool(evidence.host.causes)
     return Explanation(

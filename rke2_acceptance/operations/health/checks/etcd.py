@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.queries.context import Measurement
-from rke2_acceptance.cluster.queries.findings import Finding, Level, Urgency, declare_steps
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Level, Urgency, declare_steps
 from rke2_acceptance.cluster.queries.host.units import format_unit_hint
 from rke2_acceptance.cluster.queries.kube.nodes import Nodes
 from rke2_acceptance.cluster.queries.subjects import Kind, Subject
@@ -15,8 +15,10 @@ from rke2_acceptance.components.etcd.causes import (
     ALARM_CAUSES,
     list_alarm_causes,
 )
+from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER, EtcdClusters
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
+    build_split_finding,
     check_etcd_voter_on_every_server,
     format_member,
 )
@@ -155,13 +157,19 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
     # The members answer one after another while the cluster writes, so a difference must persist.
     findings = list(compare_members())
     differ = any(finding.level is Level.FAIL for finding in findings)
-    yield from _attach_causes(ctx, compare_members() if differ else findings)
+    if differ and (split := _find_split(ctx)):
+        yield split
+    else:
+        yield from _attach_causes(ctx, compare_members() if differ else findings)
 
 
 def check_members(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings unless every etcd node has exactly one healthy, voting member."""
     cluster = ctx.cluster
     servers = cluster.etcd_nodes
+    if split := _find_split(ctx):
+        yield split
+        return
     yield from check_quorum(ctx)
     if len(servers) % 2 == 0:
         yield Finding(
@@ -180,6 +188,23 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
         lambda: check_etcd_voter_condition(ctx.query(Nodes).via_api(), servers),
     ):
         yield from _attach_causes(ctx, ctx.from_gate("H10.member", "etcd", check))
+
+
+def _find_split(ctx: HealthContext) -> Finding | None:
+    """Return the finding for several etcd clusters, which replaces those about single members."""
+    clusters = ctx.query(EtcdClusters).running()
+    if len(clusters) < 2:
+        return None
+    return build_split_finding(len(clusters)).copy_with(
+        code=f"{ctx.check}.member",
+        where="etcd",
+        urgency=Urgency.CLUSTER_DOWN,
+        # Whatever follows from a lost quorum can also follow from this.
+        cause=ETCD_QUORUM_CAUSE,
+        symptom_of=("H8.member etcd",) if ctx.check == "H10" else (),
+        # Waivers may name the server that reports it.
+        waivable_as=((ctx.check, clusters[0].servers[0].name),),
+    )
 
 
 def _check_database(ctx: HealthContext, node: Node, cause: str) -> Iterator[Finding]:
@@ -251,10 +276,14 @@ def _describe_leftover(ctx: HealthContext, leftover: LeftoverMember, report: Fin
         state = "is a learner"
     else:
         state = "is running" if leftover.responds else "is not healthy"
-    fix = ["If it is a server of this cluster, let it finish joining and add it to the inventory."]
+    join = "If it is a server of this cluster, let it finish joining and add it to the inventory."
+    fix = [Fix(join, Effect.STARTS)]
     if leftover.is_removable:
-        fix.append("Only if its machine is gone for good, take a snapshot and remove the member.")
-        fix.append(f"{etcdctl} member remove {member.id:x}")
+        steps = (
+            "Only if its machine is gone for good, take a snapshot and remove the member.",
+            f"{etcdctl} member remove {member.id:x}",
+        )
+        fix += [Fix(step, Effect.CHANGES_ETCD, requires=MAY_DROP_MEMBER) for step in steps]
     return Finding(
         f"etcd has an extra member, which {state}",
         code=report.code,

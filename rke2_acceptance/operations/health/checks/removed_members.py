@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cluster.inventory.access import Endpoint
-from rke2_acceptance.cluster.queries.findings import Finding, Urgency
-from rke2_acceptance.cluster.queries.kube.nodes import Nodes
+from rke2_acceptance.cluster.queries.findings import Finding, Fix, Urgency
 from rke2_acceptance.cluster.queries.requests import HostCommand
 from rke2_acceptance.cluster.queries.results import require_executed
 from rke2_acceptance.cluster.transport.adaptation import DATA_DIR
+from rke2_acceptance.common.findings.repairs import Effect
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
+from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
 from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.operations.diagnosis import causes
@@ -22,9 +23,16 @@ if TYPE_CHECKING:
     from rke2_acceptance.cluster.inventory.cluster import Node
     from rke2_acceptance.operations.health.context import HealthContext
 
+_CHECK_FIRST: Final = (
+    "Leave this server's database as it is, because it may be the only copy of your data. Check "
+    'first whether the running cluster has your Nodes and workloads. If it has, follow "Letting '
+    'a server join again" in docs/troubleshooting.md, and otherwise "Two etcd clusters".'
+)
+_EFFECTS: Final = (Effect.STARTS, Effect.DELETES, Effect.CHANGES_ETCD)
+
 
 def describe_removed_servers(ctx: HealthContext, stopped: Sequence[str]) -> list[Finding]:
-    """Return a finding for each of these servers without etcd that has only an outdated database.
+    """Return a finding for each of these servers without etcd that has a database but no member.
 
     A roll that replaces a server has its own steps for that.
     """
@@ -48,20 +56,16 @@ def describe_removed_servers(ctx: HealthContext, stopped: Sequence[str]) -> list
         return [
             _describe_rejoin(ctx, node, ctx.cluster.node(reporter))
             for node in map(ctx.cluster.node, stopped)
-            if node.name not in listed and _has_outdated_database(ctx, node)
+            if node.name not in listed and _has_database(ctx, node)
         ]
     return []
 
 
-def _has_outdated_database(ctx: HealthContext, node: Node) -> bool:
-    """Return whether the server has a database, and has been part of the cluster that runs.
-
-    If another server has founded an empty cluster instead, this one's data is the data to keep.
-    """
+def _has_database(ctx: HealthContext, node: Node) -> bool:
+    """Return whether the server has an etcd database."""
     command = f"sudo -n test -d {DATA_DIR}/server/db/etcd/member/wal"
     request = HostCommand(node.name, command, ctx.limits.command)
-    has_database = require_executed(ctx.client.send([request])[request]).rc == 0
-    return has_database and node.name in ctx.query(Nodes).via_api().names
+    return require_executed(ctx.client.send([request])[request]).rc == 0
 
 
 def _describe_rejoin(ctx: HealthContext, node: Node, member: Node) -> Finding:
@@ -75,17 +79,23 @@ def _describe_rejoin(ctx: HealthContext, node: Node, member: Node) -> Finding:
         f"again. First set `server: {url}` in RKE2's configuration on {name}, which could "
         "otherwise found an empty cluster."
     )
+    steps = (
+        preparation,
+        f"on {name}: sudo systemctl stop rke2-server",
+        f"on {name}: sudo mv -T {database} {database}-removed-{ctx.now:%Y%m%dT%H%M}",
+        f"on {name}: sudo systemctl start --no-block rke2-server",
+    )
     return Finding(
-        "its etcd member was removed, so it cannot start with its old database",
+        "it has an etcd database, but is no member of the running cluster",
         code="H10.member",
         where=name,
         urgency=Urgency.NODE_DOWN,
-        details=(f"etcd on {member.name} does not list it, as after a `--cluster-reset`",),
-        fix=(
-            preparation,
-            f"on {name}: sudo systemctl stop rke2-server",
-            f"on {name}: sudo mv -T {database} {database}-removed-{ctx.now:%Y%m%dT%H%M}",
-            f"on {name}: sudo systemctl start --no-block rke2-server",
+        details=(
+            f"etcd on {member.name} does not list it",
+            "its member was removed, or that cluster was reset or founded anew",
         ),
+        fix=[
+            Fix(step, *_EFFECTS, requires=MAY_DROP_MEMBER, otherwise=_CHECK_FIRST) for step in steps
+        ],
         cause=causes.etcd_member_cause(name),
     )

@@ -72,7 +72,9 @@ def collect(monkeypatch):
         for name in (*RULES, *START_RULES):
             rows = (findings or {}).get(name, [])
             monkeypatch.setattr(evidence, name, MagicMock(return_value=iter(rows)))
-        ctx = build_context(cluster, endangered_mounts=(), is_any_guarded=False)
+        ctx = build_context(
+            cluster, endangered_mounts=(), is_any_guarded=False, running=[], preconditions=set()
+        )
         return run(evidence.query_evidence(ctx, SERVER, state))
 
     return collect

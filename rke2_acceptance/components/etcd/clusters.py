@@ -1,0 +1,139 @@
+"""Finds out which etcd clusters the servers form, and so whether one of them has the data.
+
+A server that starts without a database and without `server` founds an empty cluster, which is
+healthy and has a quorum. Only the inventory can show that it is not the real one.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.cluster.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
+from rke2_acceptance.cluster.queries.kube.nodes import parse_nodes
+from rke2_acceptance.cluster.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.cluster.queries.results import Unknown
+from rke2_acceptance.common.findings.repairs import Precondition
+from rke2_acceptance.components.etcd.etcd import Etcd, Member, MemberList, find_member_nodes
+from rke2_acceptance.components.etcd.majority import count_quorum
+from rke2_acceptance.components.etcd.members import EtcdMetrics
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rke2_acceptance.cluster.inventory.cluster import Node
+    from rke2_acceptance.cluster.queries.metrics import Metrics
+
+MAY_DROP_MEMBER: Final = (Precondition.ETCD_HAS_MAJORITY, Precondition.CLUSTER_HAS_NODE)
+"""What a repair requires if it drops a server's database, its etcd member or its Node."""
+_MEMBER_ID_METRIC: Final = "etcd_server_id"
+
+
+@dataclass(slots=True)
+class RunningCluster:
+    """One etcd cluster that has a quorum.
+
+    Attributes:
+        member_list: Its members, or None if none of its servers can run etcdctl.
+        servers: The servers whose members run in it. The first has answered etcdctl, if any has.
+        voters: The names of those among them that vote.
+    """
+
+    member_list: MemberList | None
+    servers: list[Node] = field(default_factory=list)
+    voters: set[str] = field(default_factory=set)
+
+    @property
+    def members(self) -> tuple[Member, ...]:
+        """Return the members that are known."""
+        return self.member_list.members if self.member_list else ()
+
+    def add(self, server: Node, members: Sequence[Member]) -> None:
+        """Add a server, with the members that are its own."""
+        self.servers.append(server)
+        if any(not member.learner for member in members):
+            self.voters.add(server.name)
+
+
+class EtcdClusters(Observer):
+    """Queries that compare the etcd members of all servers."""
+
+    @query
+    def running(self) -> Query[list[RunningCluster]]:
+        """Return the clusters that can be seen. There is more than one if etcd is split."""
+        servers = [node for node in self.cluster.etcd_nodes if not node.unreachable_reason]
+        read_list = self.observer_for(Etcd).member_list.subquery
+        lists = yield {server: or_unknown(read_list(server)) for server in servers}
+        by_id: dict[int, RunningCluster] = {}
+        for server, listing in lists.items():
+            if isinstance(listing, MemberList):
+                running = by_id.setdefault(listing.cluster_id, RunningCluster(listing))
+                running.add(server, self._find_members(server, listing))
+        if len(by_id) != 1:
+            return list(by_id.values())
+        # etcdctl needs the server's API, but etcd keeps running when RKE2 is stopped.
+        (listed,) = by_id.values()
+        unlisted = RunningCluster(None)
+        read_metrics = self.observer_for(EtcdMetrics).metrics.subquery
+        silent = [server for server in servers if server not in listed.servers]
+        results = yield {server: or_unknown(read_metrics(server)) for server in silent}
+        for server, metrics in results.items():
+            if not isinstance(metrics, Unknown) and _follows_leader(metrics):
+                own = [member for member in listed.members if _is_from_member(metrics, member)]
+                (listed if own else unlisted).add(server, own)
+        return [listed, unlisted] if unlisted.servers else [listed]
+
+    @query
+    def preconditions(self, nodes: Sequence[Node]) -> Query[set[Precondition]]:
+        """Return which preconditions about etcd's clusters hold for a repair of these nodes.
+
+        A repair that names no node is about a member of no server, so every server must be known.
+        """
+        clusters = yield from self.running.subquery()
+        servers = self.cluster.etcd_nodes
+        holding: set[Precondition] = set()
+        # If the API was down during discovery, the inventory may lack most of the servers.
+        if self.cluster.is_partial:
+            return holding
+        others = {server.name for server in servers if server not in nodes}
+        if others and any(others <= running.voters for running in clusters):
+            holding.add(Precondition.OTHER_SERVERS_VOTE)
+        if len(clusters) != 1:
+            return holding
+        (running,) = clusters
+        if len(running.voters) < count_quorum(running.members, min_voters=len(servers)):
+            return holding
+        holding.add(Precondition.ETCD_HAS_MAJORITY)
+        names = yield or_unknown(self.node_names.subquery(running))
+        if not isinstance(names, Unknown) and all(node.name in names for node in nodes or servers):
+            holding.add(Precondition.CLUSTER_HAS_NODE)
+        return holding
+
+    @query
+    def node_names(self, running: RunningCluster) -> Query[list[str]]:
+        """Return the Nodes of one cluster. The shared endpoint might lead to another one."""
+        result = yield build_kubectl_get(self.cluster, "nodes", self.find_api_server(running).name)
+        return sorted(parse_kubectl_result(result, parse_nodes).names)
+
+    def find_api_server(self, running: RunningCluster) -> Node:
+        """Return the server on which kubectl has reached the cluster's first member."""
+        first = running.servers[0]
+        return first if first.runs_api_server else self.cluster.api_servers[0]
+
+    def _find_members(self, server: Node, listing: MemberList) -> list[Member]:
+        """Return the listed members that have the server's name or address."""
+        return [
+            member
+            for member in listing.members
+            if server.name in find_member_nodes(member, self.cluster)
+        ]
+
+
+def _follows_leader(metrics: Metrics) -> bool:
+    """Return whether the member that has these metrics reports its ID and has a leader."""
+    return bool(metrics.count(_MEMBER_ID_METRIC) and metrics.count("etcd_server_has_leader"))
+
+
+def _is_from_member(metrics: Metrics, member: Member) -> bool:
+    """Return whether the metrics are those of this member."""
+    return bool(metrics.count(_MEMBER_ID_METRIC, f'"{member.id:x}"'))

@@ -32,13 +32,19 @@ def filter_gate_advice(run: RunState, attempt: GateAttempt, error: Exception) ->
     is_early = gate.phase in run.graph.steps and not run.graph.rules.has_api_access(gate.phase)
     has_failed = not isinstance(error, InconclusiveError)
     may_send = has_failed and not is_early
-    has_peers = is_early and run.graph.rules.is_node_due(gate.phase, is_first=False, is_worker=False)
+    has_peers = is_early and run.graph.rules.is_node_due(
+        gate.phase, is_first=False, is_worker=False
+    )
     client = PathLookupClient(run.cluster, run.client)
     has_open_restore = bool(find_open_restore(run) if may_send else run.ledger.read().open_restore)
     ctx = Context(run.cluster, client, "", datetime.now(UTC), {}, has_open_restore=has_open_restore)
     findings = attempt.get_findings(error)
     advised = prepare_advice(
-        findings, ctx, may_send=may_send, may_query_etcd=has_failed and has_peers, is_bring_up=is_bringing_up(run, attempt)
+        findings,
+        ctx,
+        may_send=may_send,
+        may_query_etcd=has_failed and has_peers,
+        is_bring_up=is_bringing_up(run, attempt),
     )
     if advised != findings:
         attempt.set_findings(error, advised)

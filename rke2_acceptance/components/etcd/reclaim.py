@@ -65,8 +65,8 @@ def list_reclaim_steps(
     ):
         yield (
             "The bytes in use are near the quota, so defragmenting will not help unless the "
-            "compaction frees old revisions. If they are still near it afterwards, delete data, "
-            "or raise quota-backend-bytes under etcd-arg on every server."
+            "compaction frees old revisions. If they are still near it afterwards, delete data "
+            "that you no longer need, or raise quota-backend-bytes under etcd-arg on every server."
         )
     ordered = sorted(members, key=lambda member: member.is_leader)
     data_dirs = {

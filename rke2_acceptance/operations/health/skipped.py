@@ -103,7 +103,8 @@ def check_nodes_left_behind(roll: Roll, cluster: Cluster, nodes: NodeList) -> It
             details=(sanitize(reason, _MAX_TEXT_LENGTH),),
             fix=(
                 Fix(
-                    f"{fix} when it is available, or remove it from the cluster and the inventory."
+                    f"{fix} when it is available. Only if it is gone for good, "
+                    "remove it from the cluster and the inventory."
                 ),
             ),
         )

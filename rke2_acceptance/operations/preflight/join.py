@@ -16,9 +16,8 @@ from rke2_acceptance.cluster.queries.kube.nodes import RegisteredNode, parse_nod
 from rke2_acceptance.cluster.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.cluster.queries.requests import KubeGet
 from rke2_acceptance.cluster.queries.results import ParseError, excerpt
-from rke2_acceptance.common.findings.repairs import Effect
+from rke2_acceptance.common.findings.repairs import Effect, Precondition
 from rke2_acceptance.common.messages.text import format_first_names
-from rke2_acceptance.components.etcd.clusters import MAY_DROP_MEMBER
 from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, get_items, get_value
 from rke2_acceptance.components.nodes.setting_values import quote_value, reveal_value
 from rke2_acceptance.components.nodes.start_rules.node_password import (
@@ -299,13 +298,19 @@ def check_name_is_free(cluster: Cluster, machine: Machine) -> Generator[Any, Any
             "That Node has this host's address, so the host was probably rebuilt. Keep its name."
         )
         condition = "Only if the old machine is gone for good"
-    requires = MAY_DROP_MEMBER if node and node.runs_etcd else ()
+    requires = [Precondition.ETCD_HAS_MAJORITY] if node and node.runs_etcd else []
+    otherwise = 'See "An etcd member is dead for good" in docs/troubleshooting.md.'
     yield Finding(
         observed,
         code="name-taken",
         fix=(
             Fix(advice, Effect.HARMLESS),
-            Fix(f"{condition}: kubectl {removal}", Effect.CHANGES_ETCD, requires=requires),
+            Fix(
+                f"{condition}: kubectl {removal}",
+                Effect.CHANGES_ETCD,
+                requires=requires,
+                otherwise=otherwise,
+            ),
         ),
         # Settings that are still to be written may have `node-name`.
         level=Level.FAIL if machine.has_settings else Level.WARN,

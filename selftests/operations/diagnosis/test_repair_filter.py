@@ -396,7 +396,9 @@ def test_the_advice_of_a_gate_is_filtered(world, monkeypatch, changes, is_withhe
     defaults = {"id": "E.1", "phase": "e", "drill": False, "has_api": True, "facts": {}}
     defaults["has_cleanup_stop"] = False
     case = SimpleNamespace(**defaults | {"error": CheckFailedError} | changes)
-    rules = SimpleNamespace(has_api_access=lambda _: case.has_api, is_node_due=lambda *_, **__: True)
+    rules = SimpleNamespace(
+        has_api_access=lambda _: case.has_api, is_node_due=lambda *_, **__: True
+    )
     graph = SimpleNamespace(steps=["e"], rules=rules)
     ledger = SimpleNamespace(read=lambda: SimpleNamespace(open_restore=None))
     run = SimpleNamespace(cluster=CLUSTER, client=world.client, graph=graph, ledger=ledger)

@@ -61,7 +61,8 @@ H15.skipped:
   meaning: An upgrade or maintenance has skipped this node, which is still behind the others.
   limit: There is no threshold, and it only warns.
   repair: >-
-    Give the node the same upgrade or maintenance, or remove it from the cluster and the inventory.
+    Give the node the same upgrade or maintenance. Only if it is gone for good, remove it from the
+    cluster and the inventory.
   effects: [stops-node]
 
 H16.missing:
@@ -395,7 +396,7 @@ H20.space:
   meaning: A mounted volume is running out of space.
   limit: >-
     It warns below {volume_free_warning_percent} % free, and fails below {volume_free_percent} %.
-  repair: Delete data, or request more storage in the claim's manifest.
+  repair: Delete data that you no longer need, or request more storage in the claim's manifest.
   effects: [changes-etcd]
 
 H20.inodes:

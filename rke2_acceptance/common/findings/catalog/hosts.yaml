@@ -277,7 +277,7 @@ H9.commit:
   policy: []
   meaning: etcd's commits to its database are slow.
   limit: It fails if more than {etcd_slow_percent} % of the commits take over {etcd_commit_fail} s.
-  repair: Find out what competes with etcd for its disk, or move the database to a faster one.
+  repair: Find out what competes with etcd for its disk, or give etcd a faster one.
   effects: [changes-etcd]
 
 H9.peer-latency:

@@ -388,7 +388,7 @@ def _check_percent_free(
             level=Level.FAIL if percent < failure else Level.WARN,
             expected=f"expected at least {warning:g} %",
             fix=(
-                "Delete data, or request more storage, in Git if the claim is there, or with:",
+                "Delete data you no longer need, or enlarge the claim, in Git or with:",
                 claim.kubectl("edit", "pvc"),
             ),
             cause=f"claim {claim}",

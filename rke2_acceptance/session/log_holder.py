@@ -72,6 +72,7 @@ class LogHolder:
             place = f"{anchors.describe_holder_file(cluster.name)} on {cluster.admin_host}"
         return (
             f"move {self._run.ledger.folder} aside, and copy that directory from {operator}. "
+            "Then repeat the gates that fail in your copy. "
             f"Only if that log is lost, empty {place} to go on with this one"
         )
 

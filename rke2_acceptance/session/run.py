@@ -21,6 +21,7 @@ from rke2_acceptance.records.applylog.explanations import EXPLANATIONS
 from rke2_acceptance.records.applylog.liveness import RunLock
 from rke2_acceptance.records.applylog.record import (
     API_IDENTITY_PREFIX,
+    CANCELLED_FACT,
     REFUSED_FACT,
     GateRecord,
     LineKind,
@@ -53,6 +54,10 @@ if TYPE_CHECKING:
 _UNLOGGED_RESTORE_MESSAGE = (
     "STOP: etcd was restored outside this log, or every server was replaced. "
     "Find out which and why, then re-run from phase {}."
+)
+_WIPED_MESSAGE = (
+    "every server answers, but none has a CA: the cluster of this log is gone, "
+    "and its verdicts do not count"
 )
 
 
@@ -130,23 +135,17 @@ class Run(RunState):
         return bool(records.done_at and self.identity and self.identity == records.identity)
 
     def identify_cluster(self) -> None:
-        """Read the cluster's identity, so that records of another cluster do not count.
-
-        Any server can provide it. The first is queried in the phase's batch, and the
-        others only if that fails.
-        """
+        """Read the cluster's identity, so that records of another cluster do not count."""
         if self.cluster.is_api_only:
             self._identify_through_api()
             return
-        previous_identity, self.identity, self.identity_error = self.identity, None, None
+        previous_identity = self.identity
+        is_bound = self.ledger.read().current.identity is not None
         observer = Identity(self.cluster, self.client)
-        for node in self.cluster.control_planes:
-            try:
-                self.identity = observer.cluster_id(node)
-                self.identity_error = None
-                break
-            except InconclusiveError as error:
-                self.identity_error = self.identity_error or str(error)
+        self.identity, self.identity_error = observer.identify(expects_cluster=is_bound)
+        is_wiped = is_bound and not (self.identity or self.identity_error)
+        if is_wiped:
+            self.add_note(_WIPED_MESSAGE)
         node_summary = observer.get_node_summary() if self.identity else {}
         summary = {name: value for name, value in node_summary.items() if name != "revisions"}
         had_guard = self.ledger.read().current.has_drill_guard
@@ -157,6 +156,7 @@ class Run(RunState):
             has_drill_guard != had_guard
             or self.identity != previous_identity
             or self.identity_error
+            or (is_wiped and not self.ledger.read().current.wiped_line)
             or summary != self._cluster_summary
         ):
             self._verdicts_without_identity.clear()
@@ -257,11 +257,13 @@ class Run(RunState):
             Verdict.ATTESTED,
         }:
             self._report_changed_code(attempt)
+        # A test cannot claim these for itself with `record`.
+        attempt.facts.pop(REFUSED_FACT, None)
+        attempt.facts.pop(CANCELLED_FACT, None)
         if refused_drills.keeps_earlier_verdict(self, attempt):
             attempt.facts[REFUSED_FACT] = True
-        else:
-            # A test cannot claim this for itself with `record`.
-            attempt.facts.pop(REFUSED_FACT, None)
+        elif self._has_cancelled_cleanly(attempt):
+            attempt.facts |= {REFUSED_FACT: True, CANCELLED_FACT: True}
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
         if attempt.gate.drill and record.verdict in {Verdict.FAIL, Verdict.UNKNOWN}:
@@ -280,6 +282,15 @@ class Run(RunState):
                 self._verdicts_without_identity[attempt.key] = record.verdict
         self.current = None
         return record
+
+    def _has_cancelled_cleanly(self, attempt: GateAttempt) -> bool:
+        """Return whether a drill was interrupted before its fault, and has left nothing behind."""
+        if not refused_drills.was_cancelled(self, attempt, self.drills.signal_handler):
+            return False
+        # The run is ending, and the record depends on whether the lock can be released.
+        failure = self.drills.release_lock()
+        self.add_note(failure)
+        return failure is None
 
     def _report_changed_code(self, attempt: GateAttempt) -> None:
         """Log a deviation if a gate is about to pass with edited code."""

@@ -19,8 +19,10 @@ from pytest_dependency import DependencyManager
 
 from rke2_acceptance.cluster.inventory.loader import load_inventory
 from rke2_acceptance.cluster.queries import milestones
+from rke2_acceptance.cluster.queries.finding_codes import FindingCode
+from rke2_acceptance.cluster.queries.findings import Finding
 from rke2_acceptance.common.findings.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.components.nodes import identity
+from rke2_acceptance.components.nodes.identity import Identity, _parse_node_summary
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.procedures.gates import Phase, build_graph
@@ -38,7 +40,7 @@ from rke2_acceptance.session.order import (
     dependencies,
     selection,
 )
-from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
+from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, RunInterruptedError
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.run import Run
 from selftests.project.tree import ROOT
@@ -46,6 +48,7 @@ from selftests.records.applylog.log_builder import IDENTITY
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 ALL_WORKERS = 3
+UNREACHABLE = Finding("the bastion is unreachable", code=FindingCode.SSH_UNREACHABLE)
 
 
 class Killed(BaseException):
@@ -99,6 +102,7 @@ class World:
     """What is really so on the cluster, whatever the suite concludes from its log.
 
     Attributes:
+        identity: None while the servers are wiped.
         proven_drills: The drills that have passed, and that nothing has called into doubt since.
         members: For each server that was replaced or restored, the suffix of its etcd member.
         created: For each server that was replaced, when its Node was created.
@@ -107,6 +111,8 @@ class World:
     inventory: str = "wetopi.yaml"
     worker_count: int = 1
     has_workers: bool = False
+    identity: str | None = IDENTITY
+    is_reachable: bool = True
     is_frozen: bool = False
     has_latch: bool = False
     lock_holder: str = ""
@@ -132,7 +138,7 @@ class World:
         nodes = self.cluster.nodes if self.has_workers else self.cluster.control_planes
         items = [{"kind": "Node", "metadata": self._build_metadata(node.name)} for node in nodes]
         text = json.dumps({"kind": "List", "apiVersion": "v1", "items": items})
-        return identity._parse_node_summary(text, self.cluster)
+        return _parse_node_summary(text, self.cluster)
 
     def _build_metadata(self, name):
         member = f"{name}-{self.members.get(name, 0)}"
@@ -146,9 +152,13 @@ class World:
     # The methods below stand in for the client, and for the observer of the cluster's identity.
 
     def cluster_id(self, _node):
+        if not self.is_reachable:
+            raise InconclusiveError(UNREACHABLE)
         if self.is_frozen:
             raise InconclusiveError("the API does not answer")
-        return IDENTITY
+        return self.identity
+
+    identify = Identity.identify
 
     def describe_cluster(self):
         return "several nodes, Cilium", True
@@ -166,7 +176,8 @@ def _list_flags(locks):
 def _inspect_cluster(cluster, world, _workers, dead_run_ids):
     locks = DrillLocks(cluster, world, {})
     findings = list(unfinished_drills._check_no_lock_or_latch(locks, dead_run_ids))
-    return findings + ["the servers are stopped"] * world.is_frozen, []
+    is_down = world.is_frozen or not (world.is_reachable and world.identity)
+    return findings + ["the servers are stopped"] * is_down, []
 
 
 def disconnect_hosts(monkeypatch):
@@ -277,6 +288,7 @@ class Session:
         self.command = command
         self.outcomes = outcomes or {}
         self.run = None
+        self.is_interrupted = False
         self.repeated_drills = []
         option = command.options
         vars(option).update(markexpr=option.marker, keyword="", collectonly=False, htmlpath=None)
@@ -313,6 +325,8 @@ class Session:
             for item, following in zip(self.items, [*self.items[1:], None], strict=False):
                 admission.repeat_before_drill(item, self.run)
                 self._run_test(item)
+                if self.is_interrupted:
+                    break
                 admission.repeat_after_phase(item, following, self.run)
             if self.world.lock_holder == self.world.ledger.run:
                 self.world.lock_holder = ""
@@ -367,6 +381,9 @@ class Session:
             attempt.not_run = error
         except DrillRefusedError as error:
             attempt.not_run = NotRunError(Verdict.BLOCKED, str(error))
+        except RunInterruptedError as error:
+            self.is_interrupted = attempt.interrupted = True
+            attempt.record_error("call", error)
         except (CheckFailedError, InconclusiveError, UndoFailedError) as error:
             attempt.record_error("call", error)
             attempt.acceptance = accepted_gates.find_lasting_acceptance(run, attempt)
@@ -388,9 +405,13 @@ class Session:
         world.has_failed_restore_test |= bool(outcome) and gate.phase is Phase.F6
         if gate.drill:
             self._run_drill(gate, outcome)
+        elif not world.is_reachable:
+            raise InconclusiveError(UNREACHABLE)
+        elif outcome == "is interrupted":
+            raise RunInterruptedError("interrupted by SIGINT")
         elif outcome == "is inconclusive" or (world.is_frozen and gate.about_cluster):
             raise InconclusiveError("a host does not answer")
-        elif outcome:
+        elif outcome or (gate.about_cluster and not world.identity):
             raise CheckFailedError("a fault was found")
         elif gate.attested and not gate.needs_authorization:
             self.run.require_statement()
@@ -401,6 +422,8 @@ class Session:
         """Assert the runbook's conditions for a drill, from what is really so on the cluster."""
         world = self.world
         assert not world.is_frozen, f"{gate.id} was admitted during a FREEZE"
+        assert world.is_reachable, f"{gate.id} was admitted on an unreachable cluster"
+        assert world.identity, f"{gate.id} was admitted on a wiped cluster"
         assert not world.has_latch, f"{gate.id} was admitted despite the latch"
         assert self.config.option.authorize, f"{gate.id} was admitted without authorization"
         if gate.phase is Phase.F6:
@@ -420,11 +443,18 @@ class Session:
         log_step(milestones.LOCKING, state="done")
         if outcome == "meets an obstacle":
             raise DrillRefusedError("the node would not return")
+        if outcome in {"is cancelled", "is refused"} and gate.phase is Phase.F6:
+            world.proven_drills.discard(gate.id)
+        if outcome == "is cancelled":
+            raise RunInterruptedError("interrupted by SIGINT before the fault")
         if outcome == "is refused":
             log_step(milestones.HEALTH_BEFORE, state="failed")
-            if gate.phase is Phase.F6:
-                world.proven_drills.discard(gate.id)
             raise CheckFailedError("the cluster is unhealthy before the drill")
+        self._cause_fault(gate, outcome)
+
+    def _cause_fault(self, gate, outcome):
+        world = self.world
+        log_step = partial(self.run.log_step, gate=gate.id)
         if gate.id in world.proven_drills:
             self.repeated_drills.append(gate.id)
         world.proven_drills.discard(gate.id)
@@ -443,6 +473,8 @@ class Session:
         if world.has_latch:
             raise UndoFailedError("the node did not return", confirmed=True, original_error=None)
         log_step(milestones.RESTORED if gate.id == "F6-3" else milestones.RECOVERED, state="done")
+        if outcome == "is interrupted":
+            raise RunInterruptedError("interrupted by SIGINT during the fault")
         if outcome:
             raise CheckFailedError("the API was unavailable")
         self.run.record_fact("etcd member stopped", gate.id == "C.6")

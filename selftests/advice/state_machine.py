@@ -18,6 +18,10 @@ from rke2_acceptance.procedures.gates import GATES, Phase, get_gate
 from rke2_acceptance.records.applylog.record import LineKind
 from rke2_acceptance.records.applylog.restore import OPEN_RESTORE, RESTORE_ID
 from rke2_acceptance.records.applylog.state import checkpoint
+from rke2_acceptance.records.applylog.state.done_progress import (
+    CriterionState,
+    compute_done_progress,
+)
 from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.records.applylog.state.log_state import LogState
 from rke2_acceptance.records.report import advice, console, run_summary
@@ -29,7 +33,16 @@ from selftests.advice.simulation import ALL_WORKERS, Session, World
 STEPS = 30
 MAX_ADVISED_COMMANDS = 80
 STARTS = ("new", "before F6", "after F6", "done", "running", "adopted", "without the runbook")
-DRILL_OUTCOMES = (None, "fails", "is refused", "meets an obstacle", "is killed", "is not undone")
+DRILL_OUTCOMES = (
+    None,
+    "fails",
+    "is refused",
+    "meets an obstacle",
+    "is killed",
+    "is not undone",
+    "is cancelled",
+    "is interrupted",
+)
 ADOPTIONS = (
     "'--adopt=b,c,f6,e,d=Ada: the operations log'",
     "'--adopt=b,c,e,d,d2=Ada: the operations log' '--adopt=f6=not done: Ada, no time'",
@@ -50,7 +63,10 @@ class StateMachine:
         return self.world.ledger.log
 
     def get_advice(self):
-        return compute_standing(self.log).next_step
+        # The whole standing takes longer, and otherwise has the same step.
+        if self.log.current.unidentified_line:
+            return compute_standing(self.log).next_step
+        return advice.get_advice(list_gate_statuses(self.log), self.log)
 
     def run(self, arguments, outcomes=None):
         """Run a command of the operator's own choice, which the suite may refuse."""
@@ -107,6 +123,45 @@ class StateMachine:
         for fields in ({OPEN_RESTORE: ledger.run}, {RESTORE_ID: ledger.run}, {OPEN_RESTORE: ""}):
             ledger.append(LineKind.STEP, step="restore", **fields)
         self.restore_by_hand()
+
+    def lose_connection(self, arguments):
+        """Run a command while the bastion is down, which must cost no row and complete nothing."""
+        rows = self._list_met_rows()
+        self.world.is_reachable = False
+        run = self.run(arguments)
+        self.world.is_reachable = True
+        if run and run.phase:
+            self._assert_is_not_complete()
+            assert self._list_met_rows() >= rows, "a lost connection has cost a row"
+
+    def wipe(self, *, is_restored):
+        """Remove every server's data. Then restore a snapshot, or build another cluster."""
+        world = self.world
+        if world.is_frozen:
+            return
+        identity, world.identity = world.identity, None
+        self.check("C.2")
+        self.drill("C.6")
+        self.lose_connection("--gate=C.2")
+        assert not self._list_met_rows(), "a wiped cluster meets a row"
+        world.identity = identity if is_restored else f"{len(world.ledger.lines):064x}"
+        world.has_workers &= is_restored
+        self.restore_by_hand()
+        assert is_restored or not self._list_met_rows(), "another cluster has inherited a row"
+
+    def wipe_and_restore(self):
+        self.wipe(is_restored=True)
+
+    def wipe_and_rebuild(self):
+        self.wipe(is_restored=False)
+
+    def _list_met_rows(self):
+        items = compute_done_progress(self.log).items
+        return {item.criterion.claim for item in items if item.state is CriterionState.MET}
+
+    def _assert_is_not_complete(self):
+        views = "\n".join(format_views(self.log, self.world.ledger.now))
+        assert not re.search("nothing remains|^complete", views, re.MULTILINE), "it is complete"
 
     def end_freeze(self):
         """Recover the servers and clear the latch, as the lead does."""
@@ -243,7 +298,14 @@ def draw_sequence(seed):
     drills = [gate.id for gate in gates if gate.drill]
     kinds = [
         (3, lambda: ("check", choose(checks))),
-        (3, lambda: ("check", choose(checks), choose(["fails", "is inconclusive"]))),
+        (
+            3,
+            lambda: (
+                "check",
+                choose(checks),
+                choose(["fails", "is inconclusive", "is interrupted"]),
+            ),
+        ),
         (1, lambda: ("run", f"-m {choose(gates).phase.marker}")),
         (1, lambda: ("run", f"--gate={choose(drills)} --authorize=Grace")),
         (6, lambda: ("drill", choose(drills), choose(DRILL_OUTCOMES))),
@@ -258,8 +320,11 @@ def draw_sequence(seed):
         (0.3, lambda: ("restore_by_hand",)),
         (0.3, lambda: ("restore_with_gates",)),
         (0.5, lambda: ("save_checkpoint",)),
+        (1, lambda: ("lose_connection", f"--gate={choose(checks)}")),
+        (0.5, lambda: ("lose_connection", f"-m {choose(gates).phase.marker} --authorize=Grace")),
+        (0.3, lambda: (choose(["wipe_and_restore", "wipe_and_rebuild"]),)),
     ]
-    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 10)]
+    kinds = [(4, lambda: ("follow_advice",)), *generator.sample(kinds, 12)]
     weights, functions = zip(*kinds, strict=True)
     return start, [draw() for draw in generator.choices(functions, weights, k=STEPS)]
 

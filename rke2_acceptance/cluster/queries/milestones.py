@@ -22,6 +22,9 @@ RUNNING_TEST: Final = "run the drill's test"
 ARMING: Final = "arm the undo"
 """The step that sets a drill's undo timer on a node."""
 
+DISARMING: Final = "disarm the undo"
+"""The step whose state `done` confirms that the undo timer is gone."""
+
 FAULT_CONFIRMED: Final = "the fault is proved"
 """The step that records the evidence that a drill's fault has occurred."""
 

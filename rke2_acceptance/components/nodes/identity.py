@@ -7,6 +7,7 @@ import re
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.cluster.queries.commands import KUBECTL, TLS
+from rke2_acceptance.cluster.queries.findings import Diagnose, Finding
 from rke2_acceptance.cluster.queries.host.files import is_file_missing
 from rke2_acceptance.cluster.queries.host.partial_results import unexpected_result_error
 from rke2_acceptance.cluster.queries.kube import kubectl as kube
@@ -73,6 +74,29 @@ class Identity(Observer):
             )
         uid = parse_stdout(require_success(namespace), parse_kube_system_uid)
         return f"{hashlib.sha256(authority.stdout).hexdigest()}:{uid}"
+
+    def identify(self, *, expects_cluster: bool) -> tuple[str | None, str | None]:
+        """Return the cluster's identity, or else why it is unknown, or neither if there is none.
+
+        The first server that answers decides. If it has no CA although a cluster is expected, the
+        others are asked too, because the cluster is gone only if none of them has one.
+        """
+        errors: list[str] = []
+        without_ca: list[str] = []
+        for node in self.cluster.control_planes:
+            try:
+                identity = self.cluster_id(node)
+            except InconclusiveError as error:
+                errors.append(str(error))
+                continue
+            if identity and without_ca:
+                observed = f"has no CA, although {node.name} has one"
+                hint = Diagnose(f"on {without_ca[0]}: sudo ls {TLS}")
+                return None, Finding(observed, where=without_ca[0], hint=hint)
+            if identity or not expects_cluster:
+                return identity, None
+            without_ca.append(node.name)
+        return None, next(iter(errors), None)
 
     @query
     def cluster_uid(self) -> Query[str]:

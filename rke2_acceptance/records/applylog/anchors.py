@@ -19,7 +19,9 @@ from rke2_acceptance.records.applylog.chain import (
     LOG_FILE,
     ChainProblem,
     ChainVerifier,
+    GitConflict,
     explain_crlf_line_endings,
+    find_git_conflict,
     has_crlf_line_endings,
     read_head,
 )
@@ -62,6 +64,8 @@ class Verification(NamedTuple):
     problems: tuple[ChainProblem, ...]  # in the order of the lines
     notes: tuple[str, ...]  # what a killed run left behind, and files that could not be read
     matching_anchors: int
+    conflict: GitConflict | None = None
+    foreign_reports: tuple[str, ...] = ()  # those that an intact chain does not match, oldest first
 
 
 def format_anchor_meta_tag(head: LogHead) -> str:
@@ -150,6 +154,7 @@ def verify_log(
     """
     with translate_os_errors("read", folder):
         anchors, report_notes = read_report_anchors(folder)
+    report_anchors = sorted(anchors)
     anchors += remote_anchors
     chain = chain or ChainVerifier()
     chain.anchored_seqs = {anchor.head.seq for anchor in anchors}
@@ -174,13 +179,27 @@ def verify_log(
     if chain.partial_line_bytes:
         note = f"a killed run left {chain.partial_line_bytes} bytes after line {chain.line_count}"
         notes.append(f"{note}; the next run moves them aside")
+    conflict = find_git_conflict(folder) if chain.problems else None
+    is_intact = chain.line_count and not chain.problems
+    foreign_reports = tuple(
+        anchor.source for anchor in report_anchors if is_intact and not chain.contains(anchor.head)
+    )
     matching = _compare_anchors(chain, anchors)
     problems = tuple(sorted(chain.problems, key=lambda problem: problem.line))
     if problems and has_crlf_line_endings(folder):
         # No line can be verified until that is corrected.
         problems = (ChainProblem(1, explain_crlf_line_endings(folder)),)
+    elif conflict:
+        problems = (ChainProblem(conflict.line, "Git has left conflict markers here"),)
     return Verification(
-        folder / LOG_FILE, chain.line_count, chain.last, problems, (*notes, *report_notes), matching
+        folder / LOG_FILE,
+        chain.line_count,
+        chain.last,
+        problems,
+        (*notes, *report_notes),
+        matching,
+        conflict,
+        foreign_reports,
     )
 
 

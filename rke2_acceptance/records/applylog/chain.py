@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -66,7 +67,7 @@ def read_head(folder: Path) -> LogHead | None:
     except FileNotFoundError:
         return None
     except RecordError as error:
-        if has_crlf_line_endings(folder):
+        if has_crlf_line_endings(folder) or find_git_conflict(folder):
             raise build_broken_log_error(folder, str(error)) from None
         raise LedgerError(f"{folder / HEAD_FILE} is damaged: {error}") from None
 
@@ -89,13 +90,44 @@ def explain_crlf_line_endings(folder: Path) -> str:
     )
 
 
+class GitConflict(NamedTuple):
+    """Where Git has left conflict markers, and whether it was applying a stash."""
+
+    file: str
+    line: int
+    is_from_stash: bool
+
+
+def find_git_conflict(folder: Path) -> GitConflict | None:
+    """Return the first conflict marker in the log or its head file, if there is one."""
+    for name in (LOG_FILE, HEAD_FILE):
+        with suppress(OSError, LedgerError), PrivateDirectory(folder).open_reader(name) as file:
+            for number, raw in enumerate(
+                iter(partial(file.readline, MAX_LINE_BYTES), b""), start=1
+            ):
+                if raw.startswith(b"<<<<<<< "):
+                    return GitConflict(name, number, raw.startswith(b"<<<<<<< Updated upstream"))
+    return None
+
+
+def format_log_command(subcommand: str, folder: Path) -> str:
+    """Return the command that runs a subcommand such as `verify` on the log in this directory."""
+    options = shlex.join([f"--reports={folder.parent}", f"--cluster={folder.name}"])
+    return f"{COMMAND.log} {subcommand} {options}"
+
+
 def build_broken_log_error(folder: Path, reason: str) -> LedgerError:
     """Return the error that refuses a log with a broken chain and says how to proceed."""
     if has_crlf_line_endings(folder):
         return LedgerError(f"{folder / LOG_FILE}: {explain_crlf_line_endings(folder)}")
+    verify = format_log_command("verify", folder)
+    if conflict := find_git_conflict(folder):
+        return LedgerError(
+            f"{folder / conflict.file} cannot be trusted: it has Git's conflict markers, because "
+            f"the log has forked or was tampered with. For the way on, run `{verify}`"
+        )
     return LedgerError(
-        f"{folder / LOG_FILE} cannot be trusted: {reason}. "
-        f"Run `{COMMAND.log} verify --reports={folder.parent} --cluster={folder.name}`, "
+        f"{folder / LOG_FILE} cannot be trusted: {reason}. Run `{verify}`, "
         "then move the directory aside as evidence. The next run starts a new log"
     )
 

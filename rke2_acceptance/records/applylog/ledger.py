@@ -51,13 +51,16 @@ LOCK_FILE = "apply-log.lock"
 _LINES_PER_CHECKPOINT = 4_000
 """A long read saves its progress this often, so that a signal or a deadline does not waste it."""
 
-_GIT_ATTRIBUTES_FILE = ".gitattributes"
-_GIT_ATTRIBUTES = (
-    b"# These files are hashed, so Git must not convert their line endings.\n* -text\n"
-)
-
 RESERVE_FILE = "apply-log.reserve"
 RESERVE_BYTES = 256 * 1024
+
+_GIT_FILES = {
+    ".gitattributes": (
+        "# These files are hashed, so Git must not convert their line endings.\n* -text\n"
+    ),
+    # These belong to one workstation. The page is not among them, because it has an anchor.
+    ".gitignore": f"{checkpoint.CHECKPOINT_FILE}\n{RESERVE_FILE}\n*.lock\nrestore/\n",
+}
 # On a full disk, only the current verdict, a recovery and the run's end may use the reserve.
 _RESERVE_KINDS = {LineKind.GATE, LineKind.CHECK, LineKind.STEP, LineKind.LATCH, LineKind.RUN_END}
 
@@ -179,8 +182,9 @@ class Ledger(LogReader):
                         self.folder, f"it is empty, but {report_anchors[0].source} was made from it"
                     )
                 self._files.reserve_space(RESERVE_FILE, RESERVE_BYTES)
-                if not os.path.lexists(self.folder / _GIT_ATTRIBUTES_FILE):
-                    self._files.replace(_GIT_ATTRIBUTES_FILE, _GIT_ATTRIBUTES)
+                for name, content in _GIT_FILES.items():
+                    if not os.path.lexists(self.folder / name):
+                        self._files.replace(name, content.encode())
         except OSError as error:
             raise self._build_write_error(error) from None
         self.notes = (

@@ -26,6 +26,7 @@ API_IDENTITY_PREFIX = "api:"  # stands for the CA in the identity that such a ru
 ACCEPTED_FIELD = "accepted"  # in an acceptance's `deviation` line, and in later `gate` lines
 ACCEPTED_LINES_FIELD = "accepted_lines"  # the numbers of the `gate` lines that the former accepts
 REFUSED_FACT = "earlier verdict stands"  # in the facts of a drill that was refused
+CANCELLED_FACT = "interrupted before the fault"  # beside the former, if nothing is open
 _LOGGED_VERDICTS = {
     verdict.value: verdict for verdict in Verdict if verdict is not Verdict.ACCEPTED
 }
@@ -217,6 +218,11 @@ class GateRecord:
     def is_refusal(self) -> bool:
         """Return whether this drill was refused, and keeps its earlier verdict."""
         return self.facts.get(REFUSED_FACT) is True
+
+    @property
+    def was_cancelled(self) -> bool:
+        """Return whether this drill was interrupted in time to keep its earlier verdict."""
+        return self.is_refusal and self.facts.get(CANCELLED_FACT) is True
 
     @property
     def key(self) -> str:

@@ -184,6 +184,7 @@ def list_open_problems(statuses: Sequence[GateStatus], log: LogState) -> list[Ga
         and status.key in log.current.records
         and (was_measured(status.record) or not status.gate.adoptable)
     ]
+    failing += (status.unreached for status in statuses if status.unreached)
     failing += list_open_refusals(log)
     failing.sort(
         key=lambda record: (not gates.is_about_cluster(record.gate), record.verdict != Verdict.FAIL)
@@ -402,7 +403,8 @@ def _needs_rerun(record: GateRecord, log: LogState) -> bool:
     if has_freeze_ended(record):
         return False
     gate = gates.get_gate(record.gate)
-    urgent = record.verdict is Verdict.FAIL or gate.about_cluster
+    is_never_due = record.key in log.historical.displaced
+    urgent = record.verdict is Verdict.FAIL or gate.about_cluster or is_never_due
     is_too_late = drill_advice.explain_too_late(record, log) is not None
     return needs_escalation(gate, record, log) or (urgent and not is_too_late)
 

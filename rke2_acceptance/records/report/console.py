@@ -38,6 +38,7 @@ from rke2_acceptance.records.report.advice import (
 )
 from rke2_acceptance.records.report.cards import FAILING_VERDICTS
 from rke2_acceptance.records.report.drill_advice import list_due_undos
+from rke2_acceptance.records.report.forks import format_fork_lines
 from rke2_acceptance.records.report.health.open_checks import split_checks_by_cluster
 from rke2_acceptance.records.report.impact import describe_impact
 from rke2_acceptance.records.report.left_out import (
@@ -390,12 +391,20 @@ def format_run_lines(
 
 def format_verification_lines(verification: Verification) -> Iterator[str]:
     """Yield the result of verifying the log: problems, notes, and then BROKEN or OK."""
+    conflict = verification.conflict
+    path = verification.path.with_name(conflict.file) if conflict else verification.path
     for problem in verification.problems:
-        yield f"{verification.path}:{problem.line}: {to_single_line(problem.text)}"
+        yield f"{path}:{problem.line}: {to_single_line(problem.text)}"
     for note in verification.notes:
         yield f"note: {to_single_line(note)}"
     if verification.problems and has_crlf_line_endings(verification.path.parent):
         yield f"BROKEN: {verification.path} cannot be verified until its line endings are LF"
+    elif conflict or verification.foreign_reports:
+        yield from format_fork_lines(verification)
+        reports = format_first_names(list(verification.foreign_reports), 3)
+        problem = "has conflict markers" if conflict else f"does not match {reports}"
+        line = verification.problems[0].line
+        yield f"BROKEN: {path} has forked or was altered, first at line {line}: it {problem}"
     elif verification.problems:
         first = verification.problems[0].line
         yield f"BROKEN: {verification.path} was altered or damaged, first at line {first}"

@@ -269,7 +269,7 @@ def _sort_by_urgency(runs: Sequence[DueRun], graph: TaskGraph, log: LogState) ->
 
 def _find_phase_in_progress(runs: Sequence[DueRun], graph: TaskGraph, log: LogState) -> Step | None:
     """Return a phase that the operator has begun and that no open gate blocks, or else None."""
-    evaluator = StatusEvaluator(log, graph)
+    evaluator = StatusEvaluator(log, graph, for_reports=True)
     blocking = [
         status.gate
         for run in runs

@@ -33,7 +33,7 @@ def find_unblocked_failure(
 ) -> GateRecord | None:
     """Return the first failure whose re-run would not be BLOCKED, or None if there is none."""
     graph = log.build_graph()
-    evaluator = StatusEvaluator(log, graph)
+    evaluator = StatusEvaluator(log, graph, for_reports=True)
     failing_ids = {
         record.gate
         for record in failing

@@ -6,12 +6,14 @@ The end of a run, `status`, its overview, `log dod` and the pages only format th
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.common.messages.text import format_count, format_first_names
+from rke2_acceptance.common.workstation.installation import COMMAND_NAME
 from rke2_acceptance.procedures.model.run_kinds import ALL_RUN_KINDS, load_function
 from rke2_acceptance.procedures.rolls.events import EventType
+from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.holder import find_logged_difference
 from rke2_acceptance.records.applylog.state.done_progress import (
     CriterionState,
@@ -30,7 +32,7 @@ from rke2_acceptance.records.report.rolls import describe_roll
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rke2_acceptance.records.applylog.record import GateRecord
+    from rke2_acceptance.records.applylog.record import GateRecord, LogLine
     from rke2_acceptance.records.applylog.state.log_state import LogState
 
 
@@ -113,6 +115,8 @@ def compute_standing(log: LogState) -> Standing:
     next_step = next((item.advice for item in items if item.advice), None)
     if next_step is None or advice.get_drill_advice(log):
         next_step = advice.get_advice(statuses, log)
+    if log.current.unidentified_line and not advice.get_drill_advice(log):
+        next_step = _advise_on_unidentified_cluster(next_step, log)
     if items:
         label, is_complete = items[0].text.removesuffix("."), False
     else:
@@ -143,8 +147,42 @@ def _list_unfinished_drills(log: LogState) -> Iterator[OpenItem]:
 
 def _list_doubts_about_log(log: LogState) -> Iterator[OpenItem]:
     """Yield an item for each reason why the log may not describe the cluster as it is now."""
+    if line := log.current.wiped_line:
+        text = (
+            f"The cluster's data is gone: on {_format_time(line)} every server answered, "
+            "and none had a CA."
+        )
+        yield OpenItem(text, "the cluster's data is gone", outranks_cards=True)
+    elif line := log.current.unidentified_line:
+        text = f"The run of {_format_time(line)} could not identify the cluster."
+        yield OpenItem(text, "the cluster is unidentified")
     if difference := find_logged_difference(log.lines):
         yield OpenItem(f"{difference[0]}.", "someone else has the current log")
+
+
+def _format_time(line: LogLine) -> str:
+    """Format the time of a log line in UTC, to the minute."""
+    return f"{parse_timestamp(line.at):%Y-%m-%d %H:%M}Z"
+
+
+def _advise_on_unidentified_cluster(step: advice.Advice | None, log: LogState) -> advice.Advice:
+    """Return the next step, which identifies the cluster again, with what has to come first."""
+    if step is None:
+        line = log.current.unidentified_line
+        was_health = any(line and check.run == line.run for check in log.checks.values())
+        marker = f"{log.build_graph().recheck_step.marker} and not drill"
+        marker = "health" if was_health or not log.latest_records else marker
+        step = advice.Advice(advice.make_command_formatter(log)("-m", marker))
+    if log.current.wiped_line:
+        first = (
+            f"to get the data back, start nothing, and see `{COMMAND_NAME} restore before --help`; "
+            "go on below only to build a new cluster"
+        )
+    else:
+        first = (
+            "make sure that the servers can be reached; until then, gates and drills are blocked"
+        )
+    return replace(step, preparation=[first, *step.preparation])
 
 
 def _describe_progress(progress: DoneProgress, log: LogState, *, is_due: bool) -> tuple[str, bool]:

@@ -85,6 +85,8 @@ def require_same_cluster(
             errors.append(str(error))
     if identity and identity != run.identity:
         run.write_log(LineKind.IDENTITY, identity=identity, reason=None)
+    elif not identity and errors and run.ledger.read().current.identity:
+        run.write_log(LineKind.IDENTITY, identity=None, reason=errors[0])
     run.identity = identity
     if identity is None and must_be_known:
         raise InconclusiveError(format_findings(errors, "the cluster cannot be identified"))

@@ -61,7 +61,7 @@ def log(ledger):
 
 
 def test_an_untouched_log_verifies(log):
-    assert anchors.verify_log(log) == (log / LOG_FILE, 12, LINES[-1].head, (), (), 0)
+    assert anchors.verify_log(log) == (log / LOG_FILE, 12, LINES[-1].head, (), (), 0, None, ())
 
 
 @pytest.mark.parametrize("number", range(1, 13))

@@ -48,7 +48,7 @@ def format_done(story):
     return "\n".join(format_done_lines(story.log))
 
 
-def test_nothing_is_met_by_an_empty_log_another_cluster_or_an_unidentified_one():
+def test_nothing_is_met_by_an_empty_log_another_cluster_or_a_wiped_one():
     for story in (
         LogBuilder(),
         LogBuilder().accept().bind(OTHER_IDENTITY),

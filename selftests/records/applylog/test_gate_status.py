@@ -4,7 +4,7 @@ import pytest
 
 from rke2_acceptance.procedures.gates import GATES
 from rke2_acceptance.records.applylog.record import LineKind
-from rke2_acceptance.records.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.records.applylog.state.gate_status import StatusEvaluator, list_gate_statuses
 from selftests.records.applylog.log_builder import (
     NODES,
     OTHER_IDENTITY,
@@ -103,14 +103,17 @@ def test_later_gates_must_pass_after_the_restore(story, gate):
     assert satisfied_or_reason(story.decide(gate), gate) is True
 
 
-def test_no_pass_counts_while_the_cluster_is_unidentified(story):
+def test_no_gate_may_depend_on_a_pass_while_the_cluster_is_unidentified(story):
     story.decide("C.1", identity=None)
     assert (
         satisfied_or_reason(story, "C.1")
         == "does not count: its run could not identify the cluster"
     )
     story.decide("C.1").decide("C.2", "FAIL").bind(None, reason="no answer")
-    assert "03:04Z could not identify the cluster" in satisfied_or_reason(story, "C.1")
+    status = StatusEvaluator(story.log, story.log.build_graph()).get_status("C.1")
+    assert not status.is_satisfied
+    assert "03:04Z could not identify the cluster" in status.invalid_reason
+    assert satisfied_or_reason(story, "C.1") is True, "the reports keep the verdict"
     assert satisfied_or_reason(story, "C.2") is None
     assert satisfied_or_reason(story.bind(), "C.1") is True
 

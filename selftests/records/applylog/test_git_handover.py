@@ -1,17 +1,21 @@
 """An apply log can be handed over through Git."""
 
 import os
+import re
+import shlex
 import subprocess
 
 import pytest
 
 from rke2_acceptance.lab.server import Lab, LabSettings
-from rke2_acceptance.records.applylog.anchors import verify_log
+from rke2_acceptance.records.applylog.anchors import format_anchor_meta_tag, verify_log
 from rke2_acceptance.records.applylog.chain import HEAD_FILE, LOG_FILE
 from rke2_acceptance.records.applylog.errors import LedgerError
 from rke2_acceptance.records.applylog.ledger import Ledger
 from rke2_acceptance.records.applylog.record import LineKind
+from rke2_acceptance.records.report import command
 from rke2_acceptance.records.report.console import format_verification_lines
+from selftests.records.applylog.log_builder import build_record
 
 
 def write_log(reports):
@@ -41,13 +45,15 @@ def test_git_keeps_the_line_endings_and_ignores_the_lab(tmp_path):
 
 
 def test_existing_git_settings_are_not_overwritten(tmp_path):
-    files = [tmp_path / "prod" / ".gitattributes", tmp_path / ".lab" / ".gitignore"]
+    files = [
+        tmp_path / name for name in ("prod/.gitattributes", "prod/.gitignore", ".lab/.gitignore")
+    ]
     for file in files:
-        file.parent.mkdir()
+        file.parent.mkdir(exist_ok=True)
         file.write_text("# ours\n")
     write_log(tmp_path)
     Lab(LabSettings(tmp_path))
-    assert [file.read_text() for file in files] == ["# ours\n"] * 2
+    assert [file.read_text() for file in files] == ["# ours\n"] * 3
 
 
 @pytest.mark.external
@@ -62,3 +68,101 @@ def test_converted_line_endings_are_named_and_the_advice_repairs_them(tmp_path, 
     assert "line endings" in result
     subprocess.run(["sh", "-c", problem.partition("run: ")[2]], check=True)
     assert not verify_log(folder).problems
+
+
+def test_git_ignores_only_what_belongs_to_one_workstation(tmp_path):
+    patterns = (write_log(tmp_path) / ".gitignore").read_text().split()
+    assert patterns == ["apply-log.checkpoint", "apply-log.reserve", "*.lock", "restore/"]
+
+
+def run_gate(reports, gate, verdict):
+    """Log a run of one gate, with its report and the log's page."""
+    ledger = Ledger.open(reports, "prod")
+    ledger.append(LineKind.RUN_START, operator="lead")
+    ledger.append(LineKind.GATE, **build_record(gate, verdict).to_fields())
+    ledger.append(LineKind.RUN_END)
+    for name in (f"{gate}.html", "apply-log.html"):
+        (ledger.folder / name).write_text(format_anchor_meta_tag(ledger.head) + "\n")
+
+
+def shell(script, directory, *, check=True):
+    identity = {
+        f"GIT_{who}_{what}": "x" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")
+    }
+    environment = {
+        "PATH": os.environ["PATH"],
+        "GIT_CONFIG_NOSYSTEM": "1",
+        "GIT_EDITOR": "true",
+        **identity,
+    }
+    subprocess.run(["sh", "-c", script], cwd=directory, env=environment, check=check)
+
+
+def fork_through_git(tmp_path, *, commits=True):
+    """Return Grace's reports, in which 0.2 has failed while Ada has run 0.5 in hers."""
+    ada = tmp_path / "ada" / "our reports"
+    grace = tmp_path / "grace" / "our reports"
+    commit = "git add -A && git commit -qm run"
+    run_gate(ada, "0.1", "PASS")
+    shell(f"git init -q && {commit} && git clone -q . ../grace", ada.parent)
+    run_gate(ada, "0.5", "PASS")
+    shell(commit, ada)
+    run_gate(grace, "0.2", "FAIL")
+    if commits:
+        shell(commit, grace)
+    return grace
+
+
+def follow_steps(reports, capsys):
+    """Run the commands that `status` prints for a broken log, and return what they print."""
+    assert command.main(["status", f"--reports={reports}"]) == command.EXIT_BROKEN_LOG
+    text = capsys.readouterr().err
+    assert "tampered" in text
+    assert "has forked" in text.splitlines()[-1]
+    for line in re.findall(r"^ {5}(\S.*)", text, re.MULTILINE):
+        if "--cluster=" in line:
+            assert command.main(shlex.split(line)[-3:]) == 0
+        else:
+            shell(line, reports)
+    return capsys.readouterr().out
+
+
+def assert_has_adas_log(reports):
+    assert not verify_log(reports / "prod").problems
+    assert list(Ledger.open(reports, "prod").read().latest_records) == ["0.1", "0.5"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("option", ["--no-rebase", "--rebase"])
+def test_the_steps_after_a_conflict_show_the_lost_failure(tmp_path, capsys, option):
+    reports = fork_through_git(tmp_path)
+    shell(f"git pull -q {option}", reports, check=False)
+    with pytest.raises(LedgerError, match="conflict markers"):
+        Ledger.open(reports, "prod")
+    assert "STOP  0.2" in follow_steps(reports, capsys)
+    assert_has_adas_log(reports)
+
+
+@pytest.mark.thorough
+def test_the_steps_also_show_a_failure_that_was_never_committed(tmp_path, capsys):
+    reports = fork_through_git(tmp_path, commits=False)
+    shell("git pull -q --rebase --autostash", reports, check=False)
+    assert "STOP  0.2" in follow_steps(reports, capsys)
+    assert_has_adas_log(reports)
+
+
+@pytest.mark.thorough
+def test_a_report_of_the_losing_log_leads_to_that_log(tmp_path, capsys):
+    reports = fork_through_git(tmp_path)
+    shell("git pull -q --no-rebase; git checkout --theirs . && git commit -qam merge", reports)
+    assert "STOP  0.2" in follow_steps(reports, capsys)
+    assert_has_adas_log(reports)
+
+
+def test_a_damaged_chain_is_not_taken_for_a_fork(tmp_path):
+    run_gate(tmp_path, "0.1", "FAIL")
+    path = tmp_path / "prod" / LOG_FILE
+    path.write_text(path.read_text().replace("FAIL", "PASS"))
+    text = "\n".join(format_verification_lines(verify_log(path.parent)))
+    assert "was altered or damaged" in text
+    assert "aside" not in text

@@ -20,6 +20,7 @@ from rke2_acceptance.operations.restore.state import (
     Observation,
 )
 from rke2_acceptance.operations.restore.summary import record_summary
+from rke2_acceptance.procedures.gates import get_gate
 from rke2_acceptance.records.applylog.canonical_json import format_timestamp
 from rke2_acceptance.records.applylog.chain import ChainVerifier
 from rke2_acceptance.records.applylog.record import LineKind
@@ -290,6 +291,20 @@ def test_a_finished_restore_meets_the_definition_of_done_on_its_own_cluster(runs
     assert "F6-3" not in {proof.gate for proof in compute_done_progress(runs.log).unsatisfied}
     runs.bind(OTHER_IDENTITY)
     assert get_restore_row(runs).state != "met"
+
+
+@pytest.mark.parametrize(("verdict", "is_cited"), [("ATTESTED", True), ("PASS", False)])
+def test_a_restore_outranks_only_an_attestation(runs, verdict, is_cited):
+    runs.bind().reset()
+    runs.finish()
+    for gate in map(get_gate, get_restore_row(runs).criterion.gates):
+        runs.decide(
+            gate.id,
+            verdict if gate.drill else "PASS",
+            adopted={"stopped": "killall"} if is_cited and gate.drill else {},
+        )
+    assert get_restore_row(runs).state == "met"
+    assert get_restore_row(runs).is_met_by_restore is is_cited
 
 
 def test_keeping_the_data_does_not_test_a_snapshot(runs):

@@ -137,9 +137,10 @@ class DoneProgress:
 def compute_done_progress(log: LogView) -> DoneProgress:
     """Return how much of the Definition of Done the log shows to be met."""
     graph = log.build_graph()
-    evaluator = StatusEvaluator(log, graph)
+    evaluator = StatusEvaluator(log, graph, for_reports=True)
+    statuses = evaluator.list_statuses()
     by_gate: dict[str, list[GateEvidence]] = {}
-    for status in evaluator.list_statuses():
+    for status in statuses:
         proof = GateEvidence(
             status.key,
             status.record,
@@ -153,7 +154,7 @@ def compute_done_progress(log: LogView) -> DoneProgress:
         note = f"left out since: {graph.left_out[record.gate]}"
         by_gate.setdefault(record.gate, []).append(GateEvidence(record.key, record, note=note))
     items = tuple(_evaluate_criterion(row, by_gate, graph) for row in graph.procedure.done_criteria)
-    if restore := log.restores.find_restored_snapshot():
+    if not log.current.wiped_line and (restore := log.restores.find_restored_snapshot()):
         items = tuple(_count_restore(item, restore) for item in items)
     # These gates were evidence only for a row that the restore has met in their place.
     replaced = {gate for item in items if item.is_met_by_restore for gate in item.criterion.gates}
@@ -180,8 +181,16 @@ def compute_done_progress(log: LogView) -> DoneProgress:
         for gate in graph.gates
         if gate.phase in begun_phases and is_newly_applicable(gate, log, graph)
     )
-    failing = (*open_problems, *failing_gates)
+    unreached = [
+        GateEvidence(status.key, status.unreached, note="the cluster could not be reached")
+        for status in statuses
+        if status.unreached
+    ]
+    failing = (*open_problems, *failing_gates, *unreached)
     progress = DoneProgress(items, tuple(unsatisfied), newly_applicable, failing)
+    if unreached or log.current.unidentified_line:
+        # The rows stay met, but this is not the moment at which they were first met.
+        return replace(progress, first_met_at=log.historical.done_at)
     return replace(progress, first_met_at=_find_first_met_date(progress, log))
 
 
@@ -197,12 +206,19 @@ def _find_first_met_date(progress: DoneProgress, log: LogView) -> datetime | Non
 
 
 def _count_restore(item: CriterionResult, restore: LoggedRestore) -> CriterionResult:
-    """Return the row as met if a gated restore proves it and no gate of it has failed since."""
+    """Return the row as met if a gated restore proves it and no gate of it has failed since.
+
+    The restore was measured, so it also outranks an attestation.
+    """
+    records = [proof.record for proof in item.evidence if proof.record]
     has_failed_since = any(
-        proof.has_failed and proof.record and proof.record.started > restore.last_seen
-        for proof in item.evidence
+        record.measured_verdict in {Verdict.FAIL, Verdict.UNKNOWN}
+        and record.started > restore.last_seen
+        for record in records
     )
-    if item.state is CriterionState.MET or has_failed_since or not item.criterion.is_met_by_restore:
+    is_attested = any(record.adopted or record.verdict is Verdict.ATTESTED for record in records)
+    is_measured = item.state is CriterionState.MET and not is_attested
+    if is_measured or has_failed_since or not item.criterion.is_met_by_restore:
         return item
     date = f"{restore.ended_at or restore.last_seen:%Y-%m-%d %H:%M}Z"
     note = f"proved by the gated restore {to_single_line(restore.attempt.id)} on {date}"

@@ -49,6 +49,7 @@ class GateStatus:
     misses_new_nodes: bool = False  # whether nodes have joined that it did not check
     caveat: str | None = None  # why it is not evidence, although it unblocks later gates
     later_proof: str | None = None  # the measurement that has made up for that since
+    unreached: GateRecord | None = None  # a later UNKNOWN that only a lost connection has caused
 
     @property
     def key(self) -> str:
@@ -88,7 +89,7 @@ class GateStatus:
 
 def list_gate_statuses(log: LogView) -> list[GateStatus]:
     """Return the status of every gate according to the log, in running order."""
-    return StatusEvaluator(log, log.build_graph()).list_statuses()
+    return StatusEvaluator(log, log.build_graph(), for_reports=True).list_statuses()
 
 
 def waits_for_restore(status: GateStatus, log: LogView) -> bool:
@@ -106,9 +107,14 @@ def _has_deferred_itself(gate: Gate, record: GateRecord | None) -> bool:
 
 
 class StatusEvaluator:
-    """Decides whether logged verdicts still count, for gate ordering and for every report."""
+    """Decides whether logged verdicts still count, for gate ordering and for every report.
 
-    def __init__(self, log: LogView, graph: TaskGraph) -> None:
+    While the cluster is out of reach, no gate may depend on an earlier verdict. The verdict is
+    still evidence, though, so it keeps counting `for_reports`.
+    """
+
+    def __init__(self, log: LogView, graph: TaskGraph, *, for_reports: bool = False) -> None:
+        self._for_reports = for_reports
         self._graph, self._rules, self._nodes = graph, graph.rules, graph.nodes
         self._log = log
         self.has_workers = log.current.has_workers
@@ -185,10 +191,20 @@ class StatusEvaluator:
             return GateStatus(
                 gate, node, latest, self._explain_ignored_record(latest) if latest else None
             )
+        is_current = key in self._current.records
+        earlier = self._historical.displaced.get(key) if self._for_reports else None
+        if earlier and is_current and record.verdict is Verdict.UNKNOWN:
+            is_current = key in self._current.displaced
+            return replace(self._evaluate(gate, earlier, is_current=is_current), unreached=record)
+        return self._evaluate(gate, record, is_current=is_current)
+
+    def _evaluate(self, gate: Gate, record: GateRecord, *, is_current: bool) -> GateStatus:
+        """Return the status that a record gives its gate. It is not current after a restore."""
+        node = record.node
         satisfied = record.verdict.satisfies_dependents
         if invalid_reason := self._find_invalid_reason(gate, record):
             return GateStatus(gate, node, record, invalid_reason)
-        if key not in self._current.records:
+        if not is_current:
             stays_done = self._rules.stays_done_after_restore(gate)
             counts_as_done = stays_done and not (
                 record.acceptance or _has_deferred_itself(gate, record)
@@ -378,19 +394,22 @@ class StatusEvaluator:
             return f"does not count: this gate cannot be {verdict.lower()}; run it"
         if verdict.satisfies_dependents and (reason := self._explain_outdated(gate, record)):
             return reason
-        unidentified = self._current.unidentified_line
-        counted = verdict.satisfies_dependents and gate.about_cluster
-        if unidentified and counted and (record.seq or 0) < unidentified.seq:
-            return (
-                f"does not count: the run of {_format_line_time(unidentified)} could not "
-                f"identify the "
-                f"cluster"
-            )
+        if verdict.satisfies_dependents and (reason := self._explain_lost_cluster(gate, record)):
+            return reason
         if verdict is Verdict.DEFERRED and record.identity is None and self._current.identity:
             return f"due now, the cluster exists: {COMMAND.gates} --gate={gate.id}"
         if verdict is Verdict.DEFERRED:
             return self._rules.explain_deferral_ended(gate, partial(self._get_later_facts, record))
         return self._explain_other_plan(gate, verdict)
+
+    def _explain_lost_cluster(self, gate: Gate, record: GateRecord) -> str | None:
+        """Return a reason if a later run has not found the cluster that the record is about."""
+        wiped = self._current.wiped_line
+        line = wiped if self._for_reports else self._current.unidentified_line
+        if not (line and gate.about_cluster and (record.seq or 0) < line.seq):
+            return None
+        problem = "found no server with a CA" if line is wiped else "could not identify the cluster"
+        return f"does not count: the run of {_format_line_time(line)} {problem}"
 
     def _explain_outdated(self, gate: Gate, record: GateRecord) -> str | None:
         """Return a reason if a user's gate has a new claim, or its drill has started again."""

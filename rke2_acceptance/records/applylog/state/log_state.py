@@ -232,6 +232,7 @@ class LogState:
     def _add_roll_line(self, line: LogLine) -> None:
         """Add a line of a roll's run, which changes no verdict of the runbook or of health."""
         self.rolls.add_line(line)
+        self.current.add_roll_line(line)
         self.excerpt.add_line(line)
         # Any run may find that the cluster has recovered from a killed drill.
         self._track_undos(line, None)

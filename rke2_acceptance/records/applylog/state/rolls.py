@@ -175,6 +175,15 @@ class RollHistory:
         run = self.runs.get(run_id)
         return self.by_id.get(run.roll_id or "") if run else None
 
+    def list_nodes_passed_since(self, time: datetime) -> set[str]:
+        """Return the nodes on which a step of any roll has passed after that time."""
+        return {
+            event.node
+            for _, roll in self.list_opened()
+            for event in roll.events
+            if event.type is EventType.NODE_PASSED and event.node and event.occurred_at > time
+        }
+
     def find_open(self) -> Roll | None:
         """Return the latest roll if it is open. Every earlier one must have ended."""
         return next((roll for _, roll in self.list_opened()[-1:] if roll.is_open), None)

@@ -74,6 +74,9 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             rows["since"] = [f"{since[:16].replace('T', ' ')}Z"]
         for label in ("diagnose", "fix"):
             rows[label] = [add_target_options(row, targets[api_only]) for row in rows[label]]
+        if record and (nodes := _list_nodes_rolled_since(problem, record, log)):
+            names = format_first_names(nodes, 3)
+            rows["fix"] = [f"Run health again first, because a roll has passed on {names} since."]
         if main.level is not Level.WARN:
             options = map(str, list_or_empty(record.facts.get(RERUN_FACT) if record else None))
             rows["re-run"] = [formatters[api_only](*_select_checks(checks), *options)]
@@ -91,6 +94,14 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             )
         )
     return cards
+
+
+def _list_nodes_rolled_since(problem: Problem, record: GateRecord, log: LogState) -> list[str]:
+    """Return the problem's nodes on which a step of a roll has passed since it was found."""
+    if problem.main.level is Level.UNKNOWN:
+        return []
+    subjects = {part for finding in problem.findings for part in re.split("[/: ]", finding.where)}
+    return sorted(subjects & log.rolls.list_nodes_passed_since(record.started))
 
 
 def _list_related_warnings(

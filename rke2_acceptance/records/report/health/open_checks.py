@@ -54,7 +54,10 @@ def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateR
 
 def _prefer_unreached_failure(latest: GateRecord, log: LogState) -> GateRecord:
     """Return an earlier failure of the check instead, if the latest run could not clear it."""
-    if latest.verdict is Verdict.FAIL or not list_unchecked_portions(latest):
+    has_reached_nothing = latest.verdict is Verdict.UNKNOWN and not latest.identity
+    if latest.verdict is Verdict.FAIL or not (
+        has_reached_nothing or list_unchecked_portions(latest)
+    ):
         return latest
     open_results = log.open_checks.get(latest.key, [])
     earlier = [record for record in open_results if record != latest]

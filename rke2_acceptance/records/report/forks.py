@@ -1,0 +1,89 @@
+"""The steps that lead from two mixed copies of a log back to one that works.
+
+Two hash chains cannot be merged, so one copy loses. What only that copy knows, such as a failed
+gate or an open undo, has to be read before it is given up. The suite itself changes nothing.
+"""
+
+import shlex
+from collections.abc import Iterator
+from itertools import count
+from pathlib import Path
+
+from rke2_acceptance.records.applylog.anchors import Verification
+from rke2_acceptance.records.applylog.chain import format_log_command
+from rke2_acceptance.records.applylog.state.history import LOG_PAGE_FILE
+from rke2_acceptance.records.report import layout
+
+_Step = tuple[str, str]
+"""A sentence and the command that carries it out, which may be empty."""
+
+
+def format_fork_lines(verification: Verification) -> Iterator[str]:
+    """Yield the causes of conflict markers or of reports that do not match, and the way on."""
+    yield from layout.wrap_text(
+        "",
+        "Either two people have each continued a copy of this log, or it was tampered with. "
+        "If nobody has used another copy, keep the directory as evidence and tell the lead. "
+        "Otherwise one copy has to be given up:",
+    )
+    for number, (text, command) in enumerate(_list_steps(verification), start=1):
+        yield from layout.wrap_text(f"  {number}. ", text)
+        if command:
+            yield f"     {command}"
+
+
+def _list_steps(verification: Verification) -> Iterator[_Step]:
+    """Yield the steps that keep the losing copy, show what is open in it, and take the other."""
+    folder = verification.path.parent
+    candidates = (folder.parent / f"aside-{number}" for number in count(1))
+    aside = next(path for path in candidates if not path.exists())
+    copy = aside / folder.name
+    git = f"git -C {_quote(folder)}"
+    yield (
+        "Copy the whole directory aside:",
+        f"mkdir -m 700 {_quote(aside)} && cp -a {_quote(folder)} {_quote(aside)}/",
+    )
+    if revision := _find_losing_revision(verification, git):
+        whose = "your own log" if verification.conflict else "the log of these reports"
+        extract = f"{git} archive {revision} . | tar -xf - -C {_quote(copy)}"
+        yield (
+            f"Make that copy {whose} again, as Git has it:",
+            f"rm -f {_quote(copy)}/*.html && {extract}",
+        )
+        yield "See what is open in the copy:", format_log_command("status", copy)
+    else:
+        yield "Read the reports named above, or run `status` on their log if it still exists.", ""
+    yield "Finish its undos and its restore there, because the other log does not know them.", ""
+    if verification.conflict:
+        # Git does not know a report that was never committed, and would leave it behind.
+        move = f"mv {_quote(folder)}/*.html {_quote(aside)}/"
+        yield (
+            "Take the pulled log and its reports, then conclude the pull as `git status` says:",
+            f"{move}; {git} restore --source=FETCH_HEAD --staged --worktree -- .",
+        )
+    else:
+        paths = " ".join(_quote(folder / name) for name in verification.foreign_reports)
+        yield (
+            f"Move the reports aside, such as {verification.foreign_reports[0]}:",
+            f"mv {paths} {_quote(aside)}/",
+        )
+    yield "Repeat the gates that have failed in the copy, because this log may say PASS.", ""
+
+
+def _find_losing_revision(verification: Verification, git: str) -> str:
+    """Return the shell word for the commit that has the losing log, or nothing without Git."""
+    if conflict := verification.conflict:
+        return "'stash@{0}'" if conflict.is_from_stash else "ORIG_HEAD"
+    folder = verification.path.parent.absolute()
+    # Every run rewrites the page, so only a run's own report identifies a commit.
+    reports = [name for name in verification.foreign_reports if name != LOG_PAGE_FILE]
+    if not (reports and any((path / ".git").exists() for path in (folder, *folder.parents))):
+        return ""
+    # After a rebase, only the reflog has the commit as it was.
+    log = f"{git} log --all --reflog --diff-filter=A --format=%H -- {shlex.quote(reports[-1])}"
+    return f'"$({log} | tail -n 1)"'
+
+
+def _quote(path: Path) -> str:
+    """Return a path as a word for the shell, which no command takes for an option."""
+    return shlex.quote(f"./{path}" if str(path).startswith("-") else str(path))

@@ -52,7 +52,7 @@ def install_redaction(config: pytest.Config) -> None:
         _redact_cache(cache)
 
 
-class _ImportErrorReport(pytest.CollectReport):
+class _ImportErrorReport(pytest.CollectReport):  # type: ignore[misc]
     """The report of a file that cannot be imported. Only the console gets the source lines."""
 
     displayed_path: str

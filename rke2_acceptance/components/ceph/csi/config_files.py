@@ -10,6 +10,7 @@ from bisect import bisect_left
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.cluster.inventory.document import locate_odd_character
 from rke2_acceptance.cluster.queries.results import Unknown
 from rke2_acceptance.cluster.queries.secrets import without_traceback
 from rke2_acceptance.common.findings.verdicts import InconclusiveError
@@ -140,13 +141,17 @@ def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
     except InvalidFileError as error:
         program = "Helm" if is_values else "kubectl"
         message = f"{path} is not valid YAML at line {error.line}, so {program} would refuse it"
-        return CsiConfigFile(path, exposed_key_lines=key_lines, errors=(message,))
+        return CsiConfigFile(path, exposed_key_lines=key_lines, errors=(message + error.character,))
     except InconclusiveError as error:
         return CsiConfigFile(path, exposed_key_lines=key_lines, errors=(Unknown(str(error)),))
     if key_lines := key_lines or _find_parsed_keys(documents):
         return CsiConfigFile(path, exposed_key_lines=key_lines)
     reader = _SettingsReader(path)
-    return reader.read_values(documents) if is_values else reader.read_manifests(documents)
+    file = reader.read_values(documents) if is_values else reader.read_manifests(documents)
+    if file.errors and isinstance(first := file.errors[0], str):
+        # A no-break space often leaves valid YAML, in which a setting only seems to be right.
+        return file._replace(errors=(first + locate_odd_character(text), *file.errors[1:]))
+    return file
 
 
 def find_key_lines(text: str) -> tuple[int, ...]:

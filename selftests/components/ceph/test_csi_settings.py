@@ -7,6 +7,7 @@ import struct
 import pytest
 
 from rke2_acceptance.common.findings.causes import Cause
+from rke2_acceptance.common.findings.verdicts import InconclusiveError
 from rke2_acceptance.components.ceph.csi.settings import (
     CephSettings,
     CsiConfig,
@@ -172,3 +173,17 @@ def test_a_new_type_of_key_warns_on_an_old_kernel(key, kernel, warns):
     assert {warning.level for warning in warnings} == {"WARN"}
     assert ("aes256k" in warnings[0]) is warns
     assert "untested until F2.bound" in warnings[-1]
+
+
+def test_a_secret_whose_keys_cannot_be_decoded_is_inconclusive():
+    world = build_joined_world()
+    secret = {
+        "kind": "Secret",
+        "metadata": {"name": "csi"},
+        "data": {"userID": "/w==", "userKey": 1},
+    }
+    world.bodies["/api/v1/namespaces/kube-system/secrets/csi-rbd-secret"] = Reply(
+        json.dumps(secret)
+    )
+    with pytest.raises(InconclusiveError, match="cannot be read"):
+        CephSettings(world.cluster, world).user()

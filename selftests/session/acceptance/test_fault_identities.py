@@ -199,6 +199,12 @@ def test_a_record_of_release_0_8_is_compared_by_its_text():
     assert describe_change(old, serialize(fail_connections("ab", 0)))
 
 
+def test_a_record_of_release_0_8_does_not_cover_as_many_other_findings():
+    old = serialize(["the disk is full"])
+    del old["identities"], old["text_digest"]
+    assert describe_change(old, serialize(["the key is exposed"]))
+
+
 def find_log_errors(day, node, announced=1):
     pod = make_pod(day, node)
     heading = f"Found {announced} logs in default/{pod} (web) matching list of errors:"

@@ -102,7 +102,7 @@ def test_ceph_network(path, passed, tmp_path):
     assert console.count("is behind") <= 1, run.console
     if path.stem == "healthy":
         assert "Ask Ceph's owner for all monitors" in console, run.console
-    if path.stem in {"healthy", "plan-destroys"}:
+    if path.stem == "healthy" or run.verdicts.get("F0.plan", ("",))[0] == "FAIL":
         assert "F0.apply needs the SHA-256" not in run.console
     if path.stem == "plan-cloud-init-too":
         assert run.console.count("may reboot the gateway") == 2, run.console

@@ -19,6 +19,7 @@ from rke2_acceptance.components.nodes.readiness import (
     StableReadinessCheck,
     check_no_unexpected_nodes,
     check_nodes_match_inventory,
+    list_cordon_warnings,
     list_pressure_warnings,
 )
 from rke2_acceptance.components.nodes.units import (
@@ -90,7 +91,9 @@ def test_all_nodes_are_ready_and_stay_so(
         check_softly(check_all_units_running, states)
 
     assert_once_node_is_ready(check, wait, cluster, "all nodes are Ready")
-    record_warnings(record, list_pressure_warnings(nodes.via_api(), cluster.nodes))
+    cordon_warnings = list_cordon_warnings(nodes.via_api(), cluster.workers)
+    pressure_warnings = list_pressure_warnings(nodes.via_api(), cluster.nodes)
+    record_warnings(record, [*cordon_warnings, *pressure_warnings])
     require_no_findings(check_nodes_match_inventory(nodes.via_api(), cluster.nodes, cluster))
     assert_rke2_stays_up(units, wait, cluster)
     record(

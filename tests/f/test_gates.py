@@ -104,14 +104,14 @@ def test_the_plan_adds_one_nic(
     attestation = run.statements.get("F0.apply")
     is_applied = bool(applied and applied.get("sha256") == plan.sha256)
     is_attested = is_applied or (attestation and plan.sha256 in attestation.text.lower())
-    if summary["destroys_nothing"] and not is_attested:
-        run.add_note(f"F0.apply needs the SHA-256 of the plan that F0.plan has read: {plan.sha256}")
     findings = check_plan_adds_one_nic(plan, cluster, fact("F1.a", "allocation"))
     require_only_warnings(record, (*findings, *warnings))
     checkout_findings = check_checkout_on_clean_main(
         checkouts.tofu_plan_checkout(), cluster, allow_untracked=is_applied and run.is_after_done
     )
     require_only_warnings(record, (*checkout_findings, *findings, *warnings))
+    if not is_attested:
+        run.add_note(f"F0.apply needs the SHA-256 of the plan that F0.plan has read: {plan.sha256}")
     record(
         "observed",
         f"The plan with the SHA-256 {plan.sha256} changes "

@@ -451,6 +451,20 @@ def list_pressure_warnings(registered_nodes: NodeList, nodes: Iterable[Node]) ->
     ]
 
 
+def list_cordon_warnings(registered_nodes: NodeList, nodes: Iterable[Node]) -> list[Finding]:
+    """Return a warning for each of these nodes that is cordoned."""
+    return [
+        Finding(
+            f"{node.name} is cordoned, so it gets no new pods",
+            where=node.name,
+            hint=Diagnose(f"kubectl describe node {node.name}"),
+            level=Level.WARN,
+        )
+        for node in nodes
+        if (registered := registered_nodes.find_node(node.name)) and registered.unschedulable
+    ]
+
+
 def check_nodes_registered(registered_nodes: NodeList, nodes: Iterable[Node]) -> Findings:
     """Return a finding for each node that has no Node object with exactly its name.
 

@@ -85,7 +85,12 @@ def describe_repair(record: GateRecord) -> str:
 
 
 def build_clearing_options(refusal: GateRecord, graph: TaskGraph) -> list[str]:
-    """Return the options of the read-only run that checks what a refused drill has found."""
+    """Return the options of the read-only run that checks what a refused drill has found.
+
+    A drill that was cancelled has found nothing, so the options repeat the drill.
+    """
+    if refusal.was_cancelled:
+        return [f"--gate={refusal.gate}", "--authorize=NAME"]
     return [f"--gate={','.join(gate.id for gate in list_clearing_gates(refusal, graph))}"]
 
 

@@ -164,3 +164,10 @@ def test_a_cordoned_node_is_ready(world):
 def test_only_ciliums_own_taint_is_blamed_on_cilium(world, key, hint):
     world.taint(WORKER, {"key": key, "effect": "NoExecute"})
     run_gate(world, "D.5", WORKER).expect("FAIL", hint)
+
+
+@pytest.mark.parametrize(("name", "warning_count"), [(WORKER, 1), ("rke-cp01", 0)])
+def test_a_cordoned_worker_passes_with_a_warning(world, name, warning_count):
+    world.nodes[name].setdefault("spec", {})["unschedulable"] = True
+    warnings = run_gate(world, "D2.nodes").expect("PASS").facts.get("remarks", [])
+    assert sum(f"{name} is cordoned" in warning for warning in warnings) == warning_count

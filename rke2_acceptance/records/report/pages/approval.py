@@ -1,12 +1,13 @@
 """What is open and who has decided what, for the summary at the top of the log's page."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cluster.queries.context import WARNINGS
 from rke2_acceptance.common.findings.verdicts import Verdict
-from rke2_acceptance.common.messages.text import format_first_names
+from rke2_acceptance.common.messages.text import format_count, format_first_names
 from rke2_acceptance.procedures.model.procedure import TaskGraph
 from rke2_acceptance.records.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.records.applylog.describe import (
@@ -14,13 +15,19 @@ from rke2_acceptance.records.applylog.describe import (
     Attestation,
     omit_unstated_details,
 )
-from rke2_acceptance.records.applylog.record import GateRecord, LineKind, parse_utc
+from rke2_acceptance.records.applylog.holder import ADVICE_FIELD
+from rke2_acceptance.records.applylog.record import ACCEPTED_FIELD, GateRecord, LineKind, parse_utc
 from rke2_acceptance.records.applylog.restore import NORMAL_START_OF
 from rke2_acceptance.records.applylog.state.log_state import LogState
+from rke2_acceptance.records.report.findings import as_list
 from rke2_acceptance.records.report.pages.sections import RunHistory
 from rke2_acceptance.records.report.standing import Standing
 
+if TYPE_CHECKING:
+    from rke2_acceptance.procedures.model.gate import Step
+
 _MAX_NAMED_GATES: Final = 6
+_MAX_CLAIMS_PER_PHASE: Final = 5
 _LATCH_ACTIONS: Final = {"cleared": "cleared the latch", "lock released": "released the drill lock"}
 
 
@@ -31,7 +38,7 @@ class Decision:
     name: str
     action: str
     times: list[datetime]
-    keys: Sequence[str] = ()
+    records: Sequence[GateRecord] = ()
     reason: str = ""
 
     @property
@@ -39,6 +46,21 @@ class Decision:
         """Return the day of the decision, or the first and the last day if it has several."""
         days = {f"{time:%Y-%m-%d}" for time in (min(self.times), max(self.times))}
         return " to ".join(sorted(days))
+
+    def list_subjects(self, graph: TaskGraph) -> list[tuple[str, str]]:
+        """Return each gate's key and claim. A phase's title stands for many gates of that phase."""
+        by_phase: dict[Step | None, list[GateRecord]] = {}
+        for record in self.records:
+            gate = graph.procedure.gates.get(record.gate)
+            by_phase.setdefault(gate.phase if gate else None, []).append(record)
+        subjects = []
+        for phase, records in by_phase.items():
+            if phase and len(records) > _MAX_CLAIMS_PER_PHASE:
+                name = f"{format_count(len(records), 'gate')} of phase {phase.value}"
+                subjects.append((name, graph.procedure.step_titles[phase]))
+            else:
+                subjects += ((record.key, record.title or "") for record in records)
+        return subjects
 
 
 def describe_missing_evidence(standing: Standing, graph: TaskGraph) -> Iterator[str]:
@@ -59,6 +81,31 @@ def describe_missing_evidence(standing: Standing, graph: TaskGraph) -> Iterator[
         yield f"{format_first_names(list(dict.fromkeys(gate_ids)), _MAX_NAMED_GATES)}: {reason}."
 
 
+def group_warnings(records: Iterable[GateRecord]) -> dict[str, list[str]]:
+    """Return each warning of these results, with the gates and checks that have it."""
+    gates_by_warning: dict[str, dict[str, None]] = {}
+    for record in records:
+        for warning in as_list(record.facts.get(WARNINGS)):
+            gates_by_warning.setdefault(str(warning), {})[record.gate] = None
+    return {warning: list(gate_ids) for warning, gate_ids in gates_by_warning.items()}
+
+
+def group_run_deviations(log: LogState) -> dict[str, list[str]]:
+    """Return each deviation that a run has logged, newest first, with its gates or phases.
+
+    Acceptances and warnings about another copy of the log have their own place in the summary.
+    """
+    subjects: dict[str, dict[str, None]] = {}
+    for line in reversed(log.lines):
+        if line.kind is LineKind.DEVIATION and not line.fields.keys() & {
+            ACCEPTED_FIELD,
+            ADVICE_FIELD,
+        }:
+            text = str(line.fields.get("deviation"))
+            subjects.setdefault(text, {})[str(line.fields.get("gate") or "")] = None
+    return {text: list(names) for text, names in subjects.items()}
+
+
 def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
     """Return the decisions behind the current verdicts, acceptances first, and the recoveries."""
     records = sorted(log.historical.records.values(), key=lambda record: not record.acceptance)
@@ -67,7 +114,7 @@ def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
         for decision in _list_gate_decisions(record, past):
             first = merged.setdefault((decision.name, decision.action, decision.reason), decision)
             if first is not decision:
-                first.keys = [*first.keys, *decision.keys]
+                first.records = [*first.records, *decision.records]
                 first.times += decision.times
     latest_recoveries = {decision.action: decision for decision in _list_recovery_decisions(log)}
     return [*merged.values(), *latest_recoveries.values()]
@@ -75,18 +122,18 @@ def list_decisions(log: LogState, past: RunHistory) -> list[Decision]:
 
 def _list_gate_decisions(record: GateRecord, past: RunHistory) -> Iterator[Decision]:
     """Yield who has accepted, attested or authorized the record."""
-    keys = [record.key]
+    records = [record]
     if acceptance := record.acceptance:
         action = f"accepted the {acceptance.verdict} of"
-        yield Decision(acceptance.name, action, [acceptance.at], keys, acceptance.reason)
+        yield Decision(acceptance.name, action, [acceptance.at], records, acceptance.reason)
     attestation = Attestation.from_facts(record.facts)
     if attestation and ATTESTATION_FACT in record.facts:
         times = [parse_utc(attestation.at) or record.started]
         # One statement covers a whole adoption. The others are quoted in their own section.
         reason = omit_unstated_details(attestation.text) if record.adopted else ""
-        yield Decision(attestation.name, "attested", times, keys, reason)
+        yield Decision(attestation.name, "attested", times, records, reason)
     elif record.verdict is not Verdict.DEFERRED and (name := past.find_authorizer(record)):
-        yield Decision(name, "authorized", [record.started], keys)
+        yield Decision(name, "authorized", [record.started], records)
 
 
 def _list_recovery_decisions(log: LogState) -> Iterator[Decision]:

@@ -291,6 +291,8 @@ def render_log_page(
         standing=standing,
         missing_evidence=list(approval.describe_missing_evidence(standing, graph)),
         versions=versions.group_versions_by_date(log),
+        warnings=approval.group_warnings(records),
+        run_deviations=approval.group_run_deviations(log),
         decisions=approval.list_decisions(log, past),
         step=step,
         impact=describe_impact([step or ""]),

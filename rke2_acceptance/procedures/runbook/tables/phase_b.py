@@ -116,7 +116,7 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "keepalived must accept the design's settings and send from the node's own address, "
             "and only root may be able to change the check script, or failover would be broken or "
-            "unsafe."
+            "unsafe. No further VIP may be the address of a host."
         ),
         acceptable=True,
         keeps_history=False,

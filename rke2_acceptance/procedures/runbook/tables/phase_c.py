@@ -169,7 +169,8 @@ GATES: tuple[Gate, ...] = (
         extra_demands=(
             "A pod in any other namespace than kube-system also counts as a workload, because it "
             "competes with etcd, unless it is static, belongs to a DaemonSet or tolerates the "
-            "servers' taint outside the platform's namespace."
+            "servers' taint outside the platform's namespace. Except for add-ons, a Deployment or "
+            "a StatefulSet must name the taint's key."
         ),
         acceptable=True,
         keeps_history=False,

@@ -6,7 +6,7 @@ from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
-from rke2_acceptance.procedures.runbook.tables import symptoms
+from rke2_acceptance.procedures.runbook.tables import deviations, symptoms
 
 _SECTION = "Phase D2, built-in gates"
 _CILIUM_SECTION = "Phase D2, full Cilium acceptance"
@@ -212,6 +212,7 @@ def _build_component_gate(
     title: str,
     *parts: Part,
     component: str,
+    extra_demands: str = "",
     **fields: Any,
 ) -> Gate:
     """Define a phase D2 gate that checks the pods of one system component."""
@@ -223,6 +224,7 @@ def _build_component_gate(
         stop=_STOP_PODS,
         reads=f"from the Kubernetes API: the pods of {component}, until they are Ready",
         requires=frozenset(parts),
+        extra_demands=f"{extra_demands} {deviations.NO_RECENT_CRASH}".lstrip(),
         **fields,
     )
 

@@ -4,7 +4,7 @@ from rke2_acceptance.cluster.inventory.parts import Part
 from rke2_acceptance.common.findings.causes import Cause
 from rke2_acceptance.procedures.model.gate import Gate, GateScope
 from rke2_acceptance.procedures.runbook.phases import Phase
-from rke2_acceptance.procedures.runbook.tables import symptoms
+from rke2_acceptance.procedures.runbook.tables import deviations, symptoms
 
 _SECTION = "Validation gate E"
 _STOP_E = (
@@ -54,6 +54,7 @@ GATES: tuple[Gate, ...] = (
             "installed"
         ),
         requires=frozenset({Part.CILIUM}),
+        extra_demands=deviations.NO_RECENT_CRASH,
         acceptable=True,
         partly_attested=True,
         precedes_change=True,
@@ -80,6 +81,7 @@ GATES: tuple[Gate, ...] = (
             "runbook looks for"
         ),
         requires=frozenset({Part.CILIUM, Part.CILIUM_CLI}),
+        extra_demands=deviations.NO_RECENT_CRASH,
         acceptable=True,
         keeps_history=False,
         symptom_of=(*symptoms.AGENT, Cause.CILIUM_ABSENT),
@@ -99,7 +101,8 @@ GATES: tuple[Gate, ...] = (
         depends_on=_BASTION_GATES,
         requires=frozenset({Part.CILIUM}),
         extra_demands=(
-            "No server keeps the taint agent-not-ready, because it keeps new pods away."
+            "No server keeps the taint agent-not-ready, because it keeps new pods away. "
+            f"{deviations.NO_RECENT_CRASH}"
         ),
         acceptable=True,
         keeps_history=False,
@@ -114,6 +117,7 @@ GATES: tuple[Gate, ...] = (
         reads="from the Kubernetes API: the pods of the Cilium operator, until they are Ready",
         depends_on=_BASTION_GATES,
         requires=frozenset({Part.CILIUM}),
+        extra_demands=deviations.NO_RECENT_CRASH,
         acceptable=True,
         keeps_history=False,
         symptom_of=(Cause.CILIUM_OPERATOR.on(), Cause.CILIUM_ABSENT),

@@ -248,7 +248,8 @@ F1_GATES: tuple[Gate, ...] = (
         depends_on=("F0.apply",),
         deviation=(
             f"{_ALL_NODES_DEVIATION}; the runbook gives both 10.72.0.1 and 10.72.0.2 as the "
-            "gateway's address; the gate accepts any address of the gateway as the first hop; "
+            "gateway's address; the gate accepts any of its addresses on the node LAN as the first "
+            "hop; a monitor that does not reply is only a warning if one of its ports is open; "
             "three probes are sent at a time, since a monitor may rate-limit its "
             "replies; tracepath is used where traceroute gives no usable result"
         ),

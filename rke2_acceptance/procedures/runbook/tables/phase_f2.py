@@ -102,7 +102,8 @@ GATES: tuple[Gate, ...] = (
         deviation="`all Running` does not cover the containers, so all of them must also be ready",
         extra_demands=(
             "Every worker needs a node plugin to mount volumes, and the rollout must be complete, "
-            "so that the tested pods are the configured ones."
+            "so that the tested pods are the configured ones. "
+            f"{deviations.NO_RECENT_CRASH}"
         ),
         acceptable=True,
         keeps_history=False,

@@ -24,6 +24,7 @@ GATES: tuple[Gate, ...] = (
             "the runbook's list omits notifications-controller, although its evidence (7/7) "
             "counts it, so six Deployments and the controller's StatefulSet are checked by name"
         ),
+        extra_demands=deviations.NO_RECENT_CRASH,
         acceptable=True,
         keeps_history=False,
         symptom_of=symptoms.READINESS,
